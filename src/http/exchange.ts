@@ -340,6 +340,7 @@ class RequestExchange<S extends HttpSession> implements Exchange<S> {
     // A streamed page reads after its headers.
     if (this.#watched !== undefined && !this.#isCounted) this.#mount.problems.read(this.#watched)
 
+    this.session.countRequest(this.#late.hasWritten)
     this.#facts.end()
     this.#late.closed()
   }

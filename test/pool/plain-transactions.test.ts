@@ -394,4 +394,38 @@ describe("a dry run's log", () => {
 
     expect(lines.map(line => line.split(' times')[0])).toEqual(expected)
   })
+
+  test.each([
+    { config: {}, cost: /reads on the primary .*db\.background/ },
+    { config: { guarantee: 'commit-wait' }, cost: /adds the replication lag .* 100 ms.*db\.background/ },
+    { config: { guarantee: 'latest' }, cost: undefined },
+    { config: { useReplicas: true }, cost: undefined },
+  ] as const)('names GET routes that commit on most requests only where that will cost: $config', async ({ config, cost }) => {
+    const { db, lines } = await openLogging('on most requests', config)
+    const serve = async (method: string, url: string, work: () => Promise<unknown>) => {
+      const { session, finish } = tokenExchange(db)(new Headers(), { method, url })
+      await session.run(work)
+      finish()
+      finish()
+    }
+    const write = () => db.pool.query(WRITE)
+    const read = () => db.pool.query(READ)
+    const isCommitWait = 'guarantee' in config && config.guarantee === 'commit-wait'
+    const writeHarmlessly = () =>
+      db.currentSession!.query(WRITE, [], isCommitWait ? { writePolicy: COMMITTED } : { scope: 'seen' })
+
+    for (let step = 0; step < 24; step++) {
+      await serve('GET', `/products/${step}`, step % 4 === 0 ? read : write)
+      await serve('GET', '/sometimes', step % 3 === 0 ? write : read)
+      await serve('GET', '/transaction', () => play(db.currentSession!, 'begin', READ))
+      await serve('GET', '/background', () => db.background.run(write))
+      await serve('GET', '/remedied', writeHarmlessly)
+      await serve('POST', '/orders', write)
+    }
+
+    expect(lines.map(line => line.split('. ')[0])).toEqual(
+      cost ? [expect.stringContaining('GET /products/:id commits on most requests (15 of 20)')] : [],
+    )
+    if (cost) expect(lines[0]).toMatch(cost)
+  })
 })

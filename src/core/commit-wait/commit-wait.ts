@@ -57,7 +57,7 @@ import { settleWithin } from '../support/settle-within.js'
 import { AwaitedReplicas } from './awaited-replicas.js'
 import type { CommitWaitContext } from './context.js'
 import { CLOCK_MARGIN } from './entry.js'
-import { FrequentCommits, type FrequentCommitsContext } from './frequent-commits.js'
+import type { FrequentCommits } from './frequent-commits.js'
 import type { InSync } from './in-sync.js'
 
 /** The name of commit wait among the write policies, in events and metrics. */
@@ -79,14 +79,15 @@ export class CommitWait {
 
   constructor(
     inSync: InSync,
-    context: CommitWaitContext & FrequentCommitsContext,
+    context: CommitWaitContext,
+    frequentCommits: FrequentCommits,
     latestPosition: () => Promise<Position | undefined>,
   ) {
     this.boundMs = inSync.boundMs
     this.#inSync = inSync
     this.#context = context
     this.#latestPosition = latestPosition
-    this.#frequentCommits = new FrequentCommits(context, this.boundMs)
+    this.#frequentCommits = frequentCommits
   }
 
   /**

@@ -1,30 +1,44 @@
 /**
- * In a dry run, logs the routes whose requests commit many times. No commit waits in a dry run, so their latency does not
- * show yet that each commit will add the replication lag.
+ * In a dry run, logs the routes whose commits will be costly once replicas are on. Nothing waits or lags in a dry run, so
+ * their latency does not show that yet.
+ *
+ * - With commit wait, each commit adds the replication lag. That hurts a request with many commits, and a GET with any.
+ * - With sessions, a GET that commits keeps its client's next reads on the primary.
  */
 import type { RequestFacts } from '../session/request-needs.js'
 import { routeOf } from '../session/route-of.js'
 import type { Session } from '../session/session.js'
+import { RecentMap } from '../support/recent-map.js'
+import { isTokenless } from '../token/history.js'
 
 /** A route is logged at this number of commits in one request, and again whenever the number doubles. */
 const MANY_COMMITS = 5
 const MAX_ROUTES = 100
 
+/** A GET route is judged once it has had this many requests. */
+const MIN_REQUESTS = 20
+const MAX_COUNTED_ROUTES = 1_000
+/** A store of logins commits on every route, and a few lines are enough to show that. */
+const MAX_LOGGED_GETS = 10
+
+const WRITE_LESS = 'If that is a "last seen" update or the touch of a login store, write at most once per minute'
+
 export interface FrequentCommitsContext {
   readonly useReplicas?: boolean | undefined
+  readonly commitWaitMs?: number | undefined
   warn(message: string): void
 }
 
 export class FrequentCommits {
   readonly #context: FrequentCommitsContext
-  readonly #boundMs: number
   readonly #commits = new WeakMap<RequestFacts, number>()
   /** The number of commits in each route's last line. */
   readonly #logged = new Map<string, number>()
+  readonly #gets = new RecentMap<string, { requests: number; committing: number }>(MAX_COUNTED_ROUTES)
+  readonly #loggedGets = new Set<string>()
 
-  constructor(context: FrequentCommitsContext, boundMs: number) {
+  constructor(context: FrequentCommitsContext) {
     this.#context = context
-    this.#boundMs = boundMs
   }
 
   /** Counts one commit that would wait. Work that outlives its request delays no response, so it does not count. */
@@ -39,6 +53,38 @@ export class FrequentCommits {
     }
   }
 
+  /** Counts a request whose response has ended. Call it before the request is marked as over. */
+  countRequest(session: Session, hasWritten: boolean): void {
+    const { request } = session.needs
+    if (this.#context.useReplicas !== false || request === undefined || request.mayWrite || request.isOver) return
+
+    const route = routeOf(request) ?? 'a route'
+    const tally = this.#gets.get(route) ?? { requests: 0, committing: 0 }
+    this.#gets.set(route, tally)
+    tally.requests++
+
+    const cost = this.#costOf(session, hasWritten, this.#commits.has(request))
+    if (cost === undefined) return
+    tally.committing++
+
+    const isFrequent = tally.requests >= MIN_REQUESTS && tally.committing > tally.requests / 2
+    if (!isFrequent || this.#loggedGets.has(route) || this.#loggedGets.size >= MAX_LOGGED_GETS) return
+    this.#loggedGets.add(route)
+    this.#context.warn(`${route} commits on most requests (${tally.committing} of ${tally.requests}). With replicas on, ${cost}`)
+  }
+
+  /** What the request's commits will cost, and the remedy. `undefined`: nothing. */
+  #costOf(session: Session, hasWritten: boolean, wouldWait: boolean): string | undefined {
+    if (wouldWait) {
+      return `commit wait adds the replication lag to each of these responses, up to about ${this.#context.commitWaitMs} ms. ${WRITE_LESS}, or in db.background.run() without awaiting it`
+    }
+
+    // A write with a scope holds back only the reads of that scope.
+    const holdsAllReads = hasWritten && !isTokenless(session.guarantee) && session.history.marks === undefined
+    if (!holdsAllReads) return undefined
+    return `each of these commits keeps its client's reads on the primary until a replica has it. ${WRITE_LESS}, or in db.background.run(), or give the write a scope`
+  }
+
   #log(route: string, commits: number): void {
     const logged = this.#logged.get(route)
     const isDue = logged === undefined ? this.#logged.size < MAX_ROUTES : commits >= 2 * logged
@@ -46,7 +92,7 @@ export class FrequentCommits {
 
     this.#logged.set(route, commits)
     this.#context.warn(
-      `${route} commits at least ${commits} times in one request. With replicas on, commit wait adds the replication lag to each commit, up to about ${this.#boundMs} ms. Combine these writes in one transaction`,
+      `${route} commits at least ${commits} times in one request. With replicas on, commit wait adds the replication lag to each commit, up to about ${this.#context.commitWaitMs} ms. Combine these writes in one transaction`,
     )
   }
 }

@@ -253,6 +253,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
       positionAfter: time => this.#samples.after(time),
       region: this.cluster.region,
       isCertain: session => this.executor.isCertain(session),
+      countRequest: (session, hasWritten) => this.executor.frequentCommits.countRequest(session, hasWritten),
       warn: this.#warnOfRequest,
       keptOf: position => this.executor.keptOf(position),
     }

@@ -3,6 +3,7 @@
 import type { Cluster } from '../cluster/cluster.js'
 import type { Callers } from '../commit-wait/callers.js'
 import { CommitWait } from '../commit-wait/commit-wait.js'
+import { FrequentCommits } from '../commit-wait/frequent-commits.js'
 import type { RerouteReason } from '../events/events.js'
 import type { Served } from '../events/outcome.js'
 import type { EngineNode, Lease } from '../execution/engine.js'
@@ -56,6 +57,8 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
   readonly inFlight: InFlight<L>
   /** Holds the answers to commits. `undefined`: commit wait is not configured. */
   readonly commitWait: CommitWait | undefined
+  /** @internal */
+  readonly frequentCommits: FrequentCommits
   /** @internal Keeps each caller's reads from going backwards. */
   readonly callers: Callers
   /** @internal */
@@ -80,7 +83,8 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     this.#fences = new Fences(context, this.#primary)
     this.#latest = new LatestFences(context, this.#fences)
     const { inSync } = context
-    this.commitWait = inSync && new CommitWait(inSync, context, () => this.latestPosition())
+    this.frequentCommits = new FrequentCommits(context)
+    this.commitWait = inSync && new CommitWait(inSync, context, this.frequentCommits, () => this.latestPosition())
     this.callers = this.#latest.callers
     this.#commits = new Commits(context)
     this.#reads = new Reads({

@@ -400,6 +400,11 @@ export class Session {
     return this.#context.codec
   }
 
+  /** @internal For the dry run's report: the response to this session's request has ended. */
+  countRequest(hasWritten: boolean): void {
+    this.#context.countRequest?.(this, hasWritten)
+  }
+
   /** @internal Logs a problem with this session. Never throws. */
   warn(message: string): void {
     if (this.#context.warn === undefined) publish('tidemark:warning', () => ({ db: this.db, message }))

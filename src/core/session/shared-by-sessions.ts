@@ -38,6 +38,8 @@ export interface SharedBySessions<S> {
   readonly missSecret?: (() => void) | undefined
   /** @internal Logs tokens that are ignored by a mistake of the program. */
   readonly ignoredTokens?: IgnoredTokens | undefined
+  /** @internal See `FrequentCommits.countRequest`. */
+  countRequest?(session: S, hasWritten: boolean): void
   /** Tells the operator of a problem that any request may have again. Default: only the event `tidemark:warning`. */
   warn?(message: string): void
   /** Whether other regions take writes, too. Default false. */
