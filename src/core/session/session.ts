@@ -53,10 +53,10 @@ export type SessionContext = SharedBySessions<Session>
 export type Tokens = ConsistencyToken | readonly ConsistencyToken[] | undefined
 
 /**
- * What one user has written and read so far. A session says what its next read must see, and not which node serves the
- * read. The sessions of each database engine add the methods `query` and `transaction`.
+ * Tracks what one user has written and read, and therefore which writes that user's next read must see. Each engine's
+ * session adds the methods `query` and `transaction`.
  *
- * Concurrent work may share a session. Each read must see what the session had written when the read began.
+ * Concurrent work may share a session. Each read sees what the session had written when the read began.
  */
 export class Session {
   /** @internal */
@@ -70,7 +70,7 @@ export class Session {
   readonly writePolicy: WritePolicy | undefined
   /** @internal See {@link SessionOptions}. */
   readonly quiet: boolean
-  /** The session's last write that did not fail. Of concurrent writes, the one that was answered last. */
+  /** The session's last successful write. Among concurrent writes, this is the one that finished last. */
   lastWrite: LastWrite | undefined
   /** @internal Whether this session may send statements yet: see `Admission`. */
   admitted: true | Promise<unknown> | undefined
@@ -182,15 +182,15 @@ export class Session {
     return this.causal.history
   }
 
-  /** What the application has asked for. The middleware may give a read more: the read's outcome tells. */
+  /** The guarantee that the application requested. The middleware may strengthen it; see `lastOutcome.guarantee`. */
   get guarantee(): Guarantee {
     return this.needs.guarantee
   }
 
   /**
-   * Sets the guarantee of the reads that begin from now on. `read-your-writes` keeps a POST that only reads on replicas.
-   * `latest` protects a GET that writes. A session that outlives its request reads `latest`, unless this is called after
-   * the request has ended.
+   * Sets the guarantee for subsequent reads. Use `read-your-writes` to keep a read-only POST on replicas, and `latest` to
+   * protect a GET that writes. A session that outlives its request reads with `latest`, unless you call this after the
+   * request has ended.
    *
    * ```ts
    * db.currentSession?.setGuarantee('latest')
@@ -230,7 +230,7 @@ export class Session {
     return isUnknown && !isTokenless(this.guarantee) && this.needs.request?.hasCredentials === true
   }
 
-  /** How the last read of this session was served. Of concurrent reads, the one that ended last counts. */
+  /** How this session's last read was served. Among concurrent reads, this is the one that finished last. */
   get lastOutcome(): Outcome | undefined {
     return this.served.last
   }
@@ -246,7 +246,7 @@ export class Session {
     return this.served.at ?? undefined
   }
 
-  /** The greatest lag of the nodes that served this session's reads, in milliseconds. Infinity: not known. */
+  /** The highest replication lag among the servers that served this session's reads, in milliseconds. `Infinity` if unknown. */
   get readStaleMs(): number {
     return this.served.staleMs
   }
@@ -282,23 +282,23 @@ export class Session {
   }
 
   /**
-   * Tells a session that began without a user who its user is. An example is an application that keeps login records
-   * in the database. It must read the record to learn the user, and that read must see the write that stored the
-   * record. So until this call every genuine token counts, whichever user it is bound to.
+   * Sets the user of a session that began without one. Call it when you authenticate after the middleware, for example by
+   * reading a login record from the database. Until then the session accepts any validly signed token, so that this read
+   * sees the write that created the record.
    *
    * ```ts
    * await db.currentSession?.identify(userId)
    * ```
    *
-   * After this call the session behaves as if it had been opened with `user`: tokens of other users do not count any
-   * more. But if the session's positions have changed since it began, the session keeps all positions, also those from
-   * other users' tokens. They only make reads wait longer.
+   * Afterwards the session behaves as if it had been opened with `user`, and ignores other users' tokens. If its positions
+   * have already changed, it keeps all of them, which can only make reads wait longer.
    *
    * With a token store, the session's earlier writes are stored for this user. The promise resolves when that is done, and
-   * never rejects. The middleware holds the response until then. Await the promise if you answer in another way, as on a
-   * WebSocket or by `exchange.respond()`.
+   * never rejects. The middleware holds the response until then, but a WebSocket or `exchange.respond()` relies on you to
+   * await it.
    *
-   * `user` is a string or a whole number. `undefined`, `null` and `''` change nothing. Other values throw `ConfigurationError`.
+   * `user` is a string or an integer. `undefined`, `null` and `''` have no effect, and other values throw
+   * `ConfigurationError`.
    */
   identify(user: UserId): Promise<void> {
     const id = userOf(user)
@@ -421,7 +421,7 @@ export class Session {
     return this.#context.db ?? DEFAULT_NAME
   }
 
-  /** Whether the client needs a new token: what the session's reads must see has changed since the session began. */
+  /** Whether the client needs a new token, because the session's positions have changed since it began. */
   get changed(): boolean {
     // No other process could read the token, and none needs it. But the token of an in-doubt commit must be replaced.
     const needsNoToken = this.#context.missSecret !== undefined && !this.needs.usesTokens && this.accepted.length === 0
@@ -462,13 +462,11 @@ export class Session {
   }
 
   /**
-   * Adds what was written and read elsewhere on behalf of this session. `others` are finished forks (copies of this
-   * session), and tokens that came back from another service or with the result of a job. `undefined` and `null` change
-   * nothing.
+   * Adds writes and reads that were made elsewhere on behalf of this session. Pass finished forks, or tokens returned by
+   * another service or a job. `undefined` and `null` are ignored.
    *
-   * Every token counts, whichever user it is bound to. So do not pass tokens of clients here: pass them to
-   * `db.session(tokens)`. A token that cannot be read may stand for a write. So the session's
-   * next read goes to the primary.
+   * Tokens are accepted regardless of their user, so pass a client's tokens to `db.session(tokens)` instead. An unreadable
+   * token may stand for a write, and therefore sends the session's next read to the primary.
    */
   merge(...others: readonly (Session | ConsistencyToken | null | undefined)[]): this {
     for (const other of others) {
@@ -581,8 +579,8 @@ export class Session {
   }
 
   /**
-   * Call this when the user logs out. The response to the present request then removes the user's tokens from the
-   * client, and sets no new one. The token store still knows the user's writes.
+   * Call this when the user logs out. The response then removes the user's tokens from the client, and sets no new one. The
+   * token store keeps the user's position.
    */
   end(): void {
     this.#ended = true
