@@ -1,4 +1,5 @@
-/** A replica that shuts down may interrupt a read with the error of KILL QUERY. */
+/** A server that shuts down may interrupt a read with the error of KILL QUERY. */
+import { createConnection } from 'mysql2/promise'
 import { expect, onTestFinished, test } from 'vitest'
 import { portOf, withPort } from '../support/database.js'
 import { describeEachFlavor } from '../support/mysql-flavors.js'
@@ -32,6 +33,28 @@ describeEachFlavor('an interrupted read', flavor => {
     await expect.poll(() => cluster.query(REPLICA, SLEEPING)).toHaveLength(1)
     await cluster.query(REPLICA, `KILL QUERY ${(await cluster.query(REPLICA, SLEEPING))[0]!.id}`)
     expect(await read).toEqual(expected)
+  })
+
+  test('waits for a primary that restarts, with failoverWaitMs', async () => {
+    const { cluster } = kit
+    const gateway = await tcpProxy(portOf(cluster.url('primary')))
+    onTestFinished(() => gateway.close())
+    const db = await kit.open({ nodes: [withPort(cluster.url('primary'), gateway.port)], failoverWaitMs: 60_000 })
+    const locker = await createConnection(cluster.url('primary'))
+    onTestFinished(() => locker.end())
+    await locker.query('LOCK TABLES pair WRITE')
+    const read = db.session().query('SELECT n FROM pair WHERE n = 100')
+    const BLOCKED = "SELECT id AS id FROM information_schema.processlist WHERE state LIKE 'Waiting for table%'"
+    await expect.poll(() => cluster.query('primary', BLOCKED)).toHaveLength(1)
+
+    // The error of KILL QUERY is the last that Tidemark hears from this server.
+    gateway.onRequest = (_, upstream) => upstream.destroy()
+    await cluster.query('primary', `KILL QUERY ${(await cluster.query('primary', BLOCKED))[0]!.id}`)
+    await Promise.race([read, expect.poll(() => db.stats().failoverWaits?.waiting).toBe(1)])
+    gateway.onRequest = undefined
+    await locker.query('UNLOCK TABLES')
+
+    expect((await read)[0]).toEqual([{ n: 100 }])
   })
 })
 

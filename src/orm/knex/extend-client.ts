@@ -45,12 +45,7 @@ export function extendClient(
     }
 
     override async cancelQuery(connection: KnexConnection) {
-      const cancelling = attachment.cancel(connection)
-      if (cancelling === undefined) return super.cancelQuery(connection)
-
-      // The statement may still wait for a connection. Discarding withdraws it, so that it cannot run later.
-      if (!this.transacting) connection.__knex__disposed = 'cancelled'
-      return cancelling
+      return attachment.cancel(connection) ?? super.cancelQuery(connection)
     }
 
     override initializePool(config = this.config) {

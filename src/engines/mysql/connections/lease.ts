@@ -18,8 +18,11 @@ export interface Lease extends EngineLease {
   readonly checked: Checked
   /** Whether `sql_log_bin` is on, so that replicas get this connection's writes. */
   isLogged(): boolean
-  /** Sends a statement. Never rejects. Notes what the server says that the statement has left. */
-  send(request: Request): Promise<Answer>
+  /**
+   * Sends a statement. Never rejects. Notes what the server says that the statement has left. `isRetryable`: it is a read that
+   * may run again if its server shuts down. Default: whether that server is a replica.
+   */
+  send(request: Request, isRetryable?: boolean): Promise<Answer>
   /**
    * To be called before each statement. Notes what it may leave behind, and clears what it could see of another `user`.
    * If that takes a statement, it returns a promise. If the promise rejects, the caller's statement must not be sent.
@@ -87,17 +90,22 @@ export class PooledLease implements Lease {
     return this.#isLogged
   }
 
-  send(request: Request): Promise<Answer> {
-    return answerTo(request, this.connection, this.#onAnswer)
+  send(request: Request, isRetryable = this.writes === undefined): Promise<Answer> {
+    return answerTo(request, this.connection, isRetryable ? this.#onRetryableAnswer : this.#onAnswer)
+  }
+
+  readonly #onAnswer = (answer: Answer): Answer => {
+    this.#note(answer)
+    return answer
   }
 
   /**
    * When MySQL shuts down, some statements end with the error of KILL QUERY. A killed read must not run again, but the read
-   * of a stopping replica must. A ping tells them apart: only the shutdown also ends the connection.
+   * of a stopping server must. A ping tells them apart: only the shutdown also ends the connection.
    */
-  readonly #onAnswer = (answer: Answer): Answer | Promise<Answer> => {
+  readonly #onRetryableAnswer = (answer: Answer): Answer | Promise<Answer> => {
     this.#note(answer)
-    if (answer.error === undefined || this.writes !== undefined || !isInterrupted(answer.error)) return answer
+    if (answer.error === undefined || !isInterrupted(answer.error)) return answer
     return new Promise(resolve => {
       this.connection.ping(error => {
         if (error) this.#note({ error })
@@ -172,7 +180,7 @@ export class PooledLease implements Lease {
     const kept: Lease = {
       ...{ connection, wire, checked, incarnation, writes },
       isLogged: () => this.#isLogged,
-      send: request => this.send(request),
+      send: (request, isRetryable) => this.send(request, isRetryable),
       prepareFor: (statement, reachesCode, user) => this.prepareFor(statement, reachesCode, user, true),
       leavesState: () => this.leavesState(),
       guard: () => this.guard(),

@@ -121,10 +121,11 @@ export class Statements extends SqlStatements<MysqlTypes> {
       const unguarded = (error: unknown) => Promise.reject(isServerError(error) ? new PrimaryNeeded('needs-primary') : error)
       before = Promise.resolve(before).then(() => lease.guard().catch(unguarded))
     }
+    const isRetryable = lease.writes === undefined || (statement.kind === 'read' && this.executor.failover.limitMs > 0)
     return before === undefined
-      ? lease.send(request)
+      ? lease.send(request, isRetryable)
       : before.then(
-          () => lease.send(request),
+          () => lease.send(request, isRetryable),
           error => ({ error }),
         )
   }

@@ -10,11 +10,12 @@ import type { Node } from '../../../core/node/node.js'
 import type { Observation } from '../../../core/position/lineage.js'
 import type { Clock, Timer } from '../../../core/support/clock.js'
 import { keepAliveFor } from '../../../core/support/keep-alive.js'
+import { settleWithin } from '../../../core/support/settle-within.js'
 import type { PostgresNodeSpec } from '../config.js'
-import { type Driver, destroy, OWN_TYPES, processIdOf, sendAndWait } from '../driver/driver.js'
+import { abandon, type Driver, destroy, OWN_TYPES, processIdOf, sendAndWait } from '../driver/driver.js'
 import { connectTimedOut } from '../driver/driver-errors.js'
 import { OwnConnection, type OwnQueryOptions, onOwnConnection } from '../driver/own-connection.js'
-import { requestCancel } from '../driver/request-cancel.js'
+import { CONFIRM_MS, requestCancel } from '../driver/request-cancel.js'
 import { sendPlan } from '../driver/send-plan.js'
 import { SharedConnection } from '../driver/shared-connection.js'
 import type { Reply } from '../driver/steps.js'
@@ -37,6 +38,8 @@ import { Prober } from './prober.js'
 import { SettingsWatch } from './settings-watch.js'
 
 const SYNC_WAIT_TIMEOUT_MS = 1_000
+/** How long a connection to a pooler stays open for a slow cancel request. */
+const POOLED_CANCEL_MS = 5_000
 const END_SYNC_WAIT = "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE pid = $1 AND wait_event = 'SyncRep'"
 /**
  * The token store runs at most four statements at once: it reads positions, stores them, removes old ones, and
@@ -73,6 +76,8 @@ export class PostgresNode implements EngineNode<Lease> {
   readonly #prober: Prober
   readonly #lookUps: SharedConnection
   #lookUpsAsMonitor: SharedConnection | undefined
+  /** The cancel requests of {@link terminate} that go through a pooler, by their connection. */
+  readonly #cancelling = new WeakMap<object, Promise<void>>()
 
   constructor(spec: PostgresNodeSpec, cluster: Cluster, driver: Driver, clock: Clock, limit: ConnectLimit) {
     const connectTimeoutMs = limit.timeoutMs
@@ -368,15 +373,17 @@ export class PostgresNode implements EngineNode<Lease> {
 
   /**
    * Asks the server to end the connection together with the running statement. Closing it here would not be enough:
-   * the server notices that only when it has rows to send. Resolves when the connection may be closed. Never rejects.
+   * the server notices that only when it has rows to send. Resolves when the caller may {@link cut} it. Never rejects.
    */
   async terminate(lease: Lease): Promise<void> {
-    if (this.#needsProtocolCancel(lease)) {
-      // A pooler passes the request on only while the connection is open.
-      const asked = this.cancel(lease).catch(() => {})
-      this.#connections.closeAfter(lease.connection, asked)
-      await asked
-    } else this.#runWithProcessId(lease, 'SELECT pg_terminate_backend($1)').catch(() => {})
+    if (!this.#needsProtocolCancel(lease))
+      return void this.#runWithProcessId(lease, 'SELECT pg_terminate_backend($1)').catch(() => {})
+
+    const { connection, pooler } = lease
+    const asked = this.cancel(lease, pooler && POOLED_CANCEL_MS).catch(() => {})
+    this.#connections.closeAfter(connection, asked)
+    if (pooler !== undefined) this.#cancelling.set(connection, asked)
+    await settleWithin(this.#clock, CONFIRM_MS, () => asked)
   }
 
   /** If the commit on this connection waits for standbys, asks the server to stop waiting. The commit stands. */
@@ -411,9 +418,19 @@ export class PostgresNode implements EngineNode<Lease> {
     else await onOwnConnection(this.#driver, this.spec.clientConfig, SYNC_WAIT_TIMEOUT_MS, this.#clock, ask)
   }
 
-  /** Closes a leased connection. A running statement fails at once, with `reason` if there is one. */
-  cut(lease: Lease, reason?: Error): void {
-    destroy(lease.connection, reason)
+  /**
+   * Closes a leased connection. A running statement fails at once, with `reason` if there is one. After {@link terminate}, the
+   * socket to a pooler stays open for the cancel request. Otherwise the pooler would drop it, and the statement would go on.
+   */
+  cut({ connection }: Lease, reason?: Error): void {
+    const cancelling = reason === undefined ? this.#cancelling.get(connection) : undefined
+    if (cancelling === undefined) {
+      destroy(connection, reason)
+      return
+    }
+
+    abandon(connection)
+    void cancelling.then(() => destroy(connection))
   }
 
   close(): Promise<void> {

@@ -190,6 +190,13 @@ export function destroy(client: pg.ClientBase, reason?: Error): void {
   ;(client as Connection).connection?.stream?.destroy(reason)
 }
 
+/** Fails the client's pending queries and all later ones, as {@link destroy} does, but leaves its socket open and unread. */
+export function abandon(client: pg.Client | pg.PoolClient): void {
+  const { connection: wire } = client as pg.Client
+  wire.stream.pause()
+  wire.emit('error', new Error('Connection terminated unexpectedly'))
+}
+
 /** Whether the client's socket is closed. */
 export function isDestroyed(client: pg.ClientBase): boolean {
   return (client as Connection).connection?.stream?.destroyed === true

@@ -4,7 +4,7 @@ import { clearTimeout, setTimeout } from '../../../core/support/timers.js'
 import type { Connection, Driver } from './driver.js'
 
 /** How long a caller waits for the server to take a cancel request. */
-const CONFIRM_MS = 1_000
+export const CONFIRM_MS = 1_000
 /** A slow request goes on for this long, because the statement would otherwise keep running. */
 const CANCEL_TIMEOUT_MS = 10_000
 
