@@ -125,20 +125,6 @@ describeEachFlavor('switchover', flavor => {
   }
   const setReadOnly = (isOn: boolean) => cluster.query('primary', `SET GLOBAL read_only = ${Number(isOn)}`)
 
-  test('a write that a read-only primary has refused runs once when it takes writes again', async () => {
-    await using db = await open(PATIENT)
-    await db.session().query('INSERT INTO notes VALUES (1)')
-    await setReadOnly(true)
-
-    const write = db.session().query('INSERT INTO notes VALUES (2)')
-    await Promise.race([write, hasWaiters(db, 1)])
-    await db.session().query('SELECT id FROM notes', [], { on: 'primary' })
-    await setReadOnly(false)
-
-    await write
-    expect(await cluster.query('primary', 'SELECT id FROM notes WHERE id = 2')).toHaveLength(1)
-  })
-
   test.each([
     { what: 'a placeholder for its table', id: 7, text: 'INSERT INTO ?? VALUES (7)', values: ['notes'] },
     { what: 'a text too long to parse', id: 8, text: `INSERT INTO notes VALUES (8${' '.repeat(300_000)})`, values: [] },

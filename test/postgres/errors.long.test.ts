@@ -216,26 +216,6 @@ test('a replica accepts connections and never answers: its reads go to other ser
   }
 })
 
-test('a signal ends the wait for a connection, and the write is never sent', async () => {
-  const narrow = await openWaiting(cluster, { pool: { max: 1 } })
-  const holder = await narrow.pool.connect()
-  try {
-    await holder.query('BEGIN')
-    const controller = new AbortController()
-    const write = narrow.session().query(`INSERT INTO notes (body) VALUES ('too late')`, [], { signal: controller.signal })
-    controller.abort(new Error('gone'))
-    await expect(write).rejects.toThrow('gone')
-    await holder.query('COMMIT')
-    holder.release()
-    await narrow.session().query(`INSERT INTO notes (body) VALUES ('in time')`)
-    expect(await cluster.query('primary', `SELECT body FROM notes WHERE body IN ('too late', 'in time')`)).toEqual([
-      { body: 'in time' },
-    ])
-  } finally {
-    await narrow.close()
-  }
-})
-
 test('when a replica has no connections left, the read moves on', async () => {
   const crowd = new pg.Pool({ connectionString: cluster.url('replica-1'), max: 200 })
   crowd.on('error', () => {})

@@ -126,7 +126,9 @@ async function start(
   })
 
   const site = kind === 'proxy' ? undefined : await Site.open(application.db, middleware)
-  return { ...application, log, site }
+  // A story may close its application, and TypeORM refuses a second call.
+  let closed: Promise<unknown> | undefined
+  return { ...application, log, site, close: () => (closed ??= application.close()) }
 }
 
 function withinLimit(story: Promise<unknown>): Promise<unknown> {
