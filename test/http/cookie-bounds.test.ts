@@ -187,6 +187,13 @@ describe('an ordinary visitor', () => {
     expect(site.cookie.length).toBeLessThan(400)
   })
 
+  test('is no burst after four concurrent writes whose responses have all arrived', () => {
+    const site = new Site()
+    site.burst(MAX_CONCURRENT_TOKENS)
+    site.burst(MAX_CONCURRENT_TOKENS)
+    expect(site.history).toMatchObject({ uncertain: false, writes: at(site.lsn) })
+  })
+
   test('has none of our cookies after logging out', () => {
     const site = new Site()
     for (const work of ['write', 'read', 'log-out'] as const) site.visit(work)

@@ -42,43 +42,46 @@ export interface Admission {
   readonly replaces: readonly string[]
 }
 
-interface Issued {
+/** A response that would add a token cookie. */
+interface Issue {
   /** When the request began, in milliseconds since 1970. */
   readonly beganAt: number
-  /** Only the token of a monotonic read is kept. */
-  readonly token: string | undefined
-  isReplaced: boolean
+  readonly token: string
+  /** The token adds only a monotonic read. */
+  readonly isRead: boolean
+}
+
+/** What the browser had received when it made the request. Those tokens are not concurrent with the new one. */
+interface Received {
+  /** When the request of the last response began. */
+  readonly until: number
+  readonly tokens: readonly string[]
 }
 
 export class Bursts {
-  /** For each browser, the last requests that got a token of their own, newest first. */
-  readonly #issued = new RecentMap<string, readonly Issued[]>(MAX_BROWSERS)
+  /** For each browser, the last responses that got a token of their own, newest first. */
+  readonly #issued = new RecentMap<string, readonly (Issue & { isReplaced: boolean })[]>(MAX_BROWSERS)
 
-  /**
-   * Decides whether a request that began at `beganAt` may add a token cookie, and counts it if so. The browser had received the
-   * response to a request of `receivedUntil`, so earlier tokens are not concurrent with this one. `ofRead`: the token, if it
-   * adds only a monotonic read.
-   */
-  admit(browser: string, beganAt: number, receivedUntil: number, ofRead?: string): Admission {
-    const since = Math.max(receivedUntil, beganAt - TOKEN_COOKIE_SECONDS * 1_000)
-    const issued = this.#issued.get(browser) ?? []
-    const concurrent = issued.filter(each => each.beganAt > since)
+  /** Decides whether a response may add its token cookie, and counts it if so. */
+  admit(browser: string, issue: Issue, received: Received): Admission {
+    const expiredAt = issue.beganAt - TOKEN_COOKIE_SECONDS * 1_000
+    const issued = this.#issued.get(browser)?.filter(({ beganAt }) => beganAt > expiredAt) ?? []
+    const concurrent = issued.filter(({ beganAt, token }) => beganAt > received.until && !received.tokens.includes(token))
 
     const remaining = concurrent.filter(each => !each.isReplaced)
-    const replaced = remaining.filter(each => includes(ofRead, each.token))
+    const replaced = remaining.filter(each => issue.isRead && each.isRead && includes(issue.token, each.token))
     const hasRoom = remaining.length - replaced.length < MAX_CONCURRENT_TOKENS && concurrent.length < MAX_CONCURRENT_READS
     if (!hasRoom) return { isAdmitted: false, replaces: [] }
 
     for (const each of replaced) each.isReplaced = true
     // Tokens that this request has received still count for the requests that were queued before it.
-    const newestFirst = [{ beganAt, token: ofRead, isReplaced: false }, ...issued].sort((a, b) => b.beganAt - a.beganAt)
+    const newestFirst = [{ ...issue, isReplaced: false }, ...issued].sort((a, b) => b.beganAt - a.beganAt)
     this.#issued.set(browser, newestFirst.slice(0, MAX_CONCURRENT_READS))
-    return { isAdmitted: true, replaces: replaced.flatMap(({ token }) => (token === ofRead ? [] : [token!])) }
+    return { isAdmitted: true, replaces: replaced.map(({ token }) => token).filter(token => token !== issue.token) }
   }
 }
 
-function includes(token: string | undefined, earlier: string | undefined): boolean {
-  if (token === undefined || earlier === undefined) return false
+function includes(token: string, earlier: string): boolean {
   const [stays, old] = [readToken(token)!, readToken(earlier)!]
   return sameAudience(old, stays) && isIncluded(old, stays)
 }

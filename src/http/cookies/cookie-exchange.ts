@@ -110,7 +110,9 @@ export class CookieExchange {
 
     const browser = browserOf(request, session, cookies)
     if (browser === undefined) return { isAdmitted: true, replaces: [] }
-    return bursts.admit(browser, this.#browser.now, received.lasting.time, kind === 'read' ? token : undefined)
+
+    const issue = { beganAt: this.#browser.now, token, isRead: kind === 'read' }
+    return bursts.admit(browser, issue, { until: received.lasting.time, tokens: received.cookies })
   }
 
   #keep(lasting: readonly Cookie[]): readonly Line[] {

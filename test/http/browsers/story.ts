@@ -184,7 +184,7 @@ export class Story {
       await site.pause(waitMs)
       const { outcome, setCookies } = await this.browser.loadPage()
 
-      expect(outcome?.rung, 'a page costs a read on the primary').toBe('replica')
+      expect(outcome?.rung, `a page costs a read on the primary: ${outcome?.reason}`).toBe('replica')
       // A monotonic read of newer data needs a new token.
       if (site.guarantee === 'read-your-writes') expect(setCookies, 'a page costs a cookie').toEqual([])
       this.counts.pagesAtNoCost++
