@@ -19,6 +19,8 @@ export interface Page {
   /** `undefined`: the read has failed. */
   readonly outcome: Outcome | undefined
   readonly setCookies: readonly string[]
+  /** The request had the tokens of concurrent responses, which a response may merge into one. */
+  readonly hadSeveralTokens: boolean
 }
 
 interface Socket {
@@ -67,7 +69,9 @@ export class Browser {
     this.counts.pages++
     if (outcome !== undefined) this.#checkRead(outcome, rows!.slice(1))
     await this.#receive(setCookies)
-    return { outcome, setCookies }
+
+    // One cookie with such a name is the fallback.
+    return { outcome, setCookies, hadSeveralTokens: (request.cookie.match(/tidemark\.[\w-]{8}=/g)?.length ?? 0) > 2 }
   }
 
   #checkRead({ guarantee, possiblyLost, rung }: Outcome, rows: readonly { key: string; value: unknown }[]): void {

@@ -160,7 +160,9 @@ export class Site {
   /** Resolves when all processes have had the time to notice. */
   async startPrimary(): Promise<void> {
     this.#cluster.restart(PRIMARY)
-    await this.sleep(4 * POLL_INTERVAL_MS)
+    await this.sleep(2 * POLL_INTERVAL_MS)
+    await Promise.all(this.#processes.map(db => db.core.wake()))
+    await this.sleep(2 * POLL_INTERVAL_MS)
     this.isDown = false
   }
 }

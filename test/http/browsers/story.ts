@@ -182,11 +182,12 @@ export class Story {
     for (const waitMs of [1_000, site.random.pick(PAUSES_MS)]) {
       await site.writeInBackground()
       await site.pause(waitMs)
-      const { outcome, setCookies } = await this.browser.loadPage()
+      const { outcome, setCookies, hadSeveralTokens } = await this.browser.loadPage()
 
       expect(outcome?.rung, `a page costs a read on the primary: ${outcome?.reason}`).toBe('replica')
       // A monotonic read of newer data needs a new token.
-      if (site.guarantee === 'read-your-writes') expect(setCookies, 'a page costs a cookie').toEqual([])
+      const mayGetCookie = hadSeveralTokens || site.guarantee === 'monotonic-reads'
+      if (!mayGetCookie) expect(setCookies, 'a page costs a cookie').toEqual([])
       this.counts.pagesAtNoCost++
     }
   }
