@@ -136,6 +136,14 @@ test.each([
   expect(await read(await pageFromPrimary(first), later)).toMatchObject({ node: 'b', value: 1 })
 })
 
+test('a subrequest in the same process shares the order of the outer request', async () => {
+  const { request, read, pageFromPrimary } = await newWorld()
+  const inner = request()
+  inner.nestIn(await pageFromPrimary())
+
+  expect(await read(inner)).toMatchObject({ node: 'a', value: 2 })
+})
+
 test('a session that outlives its request is not bound', async () => {
   const { read, pageFromPrimary } = await newWorld()
   const facts = { isOver: false }

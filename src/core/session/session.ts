@@ -379,6 +379,7 @@ export class Session {
   /** @internal This session's request runs inside that of `outer`. It sees the writes of `outer`, and gives its own back. */
   nestIn(outer: Session): void {
     this.#outer = outer
+    this.bookmark.ofRequest = outer.bookmark.ofRequest ??= new Bookmark()
     this.merge(outer)
     this.#shareLookup(outer)
     if (outer.guarantee === 'latest' && this.needs.chosen === undefined) this.choose('latest', undefined)
