@@ -401,6 +401,19 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
     })
   }
 
+  /** @internal Compares the servers that both have reached, whatever their addresses. See `http/frameworks/two-databases.ts`. */
+  relationTo(other: object): 'same-database' | 'same-cluster' | 'other-cluster' | 'unknown' {
+    if (!(#nodes in other)) return 'other-cluster'
+    const reached = (db: SqlDatabase<T>) => db.#nodes().filter(({ node }) => node.incarnation !== undefined)
+    const [own, others] = [reached(this), reached(other as SqlDatabase<T>)]
+
+    for (const { node, spec } of own) {
+      const twin = others.find(each => each.node.incarnation === node.incarnation)
+      if (twin !== undefined) return twin.spec.database === spec.database ? 'same-database' : 'same-cluster'
+    }
+    return own.length > 0 && others.length > 0 ? 'other-cluster' : 'unknown'
+  }
+
   /** @internal What the adapters in `src/orm` need beyond the public members. */
   partsForAdapter(): AdapterParts<T> {
     return {

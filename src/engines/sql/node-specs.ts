@@ -15,6 +15,8 @@ export interface SqlNodeSpec extends NodeSpec {
   readonly declaredPrimary: boolean
   /** Whether the option `primary` names this node, alone or in a list of hosts. */
   readonly definesCluster: boolean
+  /** The database that connections use, if the address names one. */
+  readonly database?: string | undefined
 }
 
 /** How a driver writes addresses. `C`: the options of its pool. `P`: its pool. */
@@ -175,6 +177,7 @@ function named<C, P>(
       // Any host of a list may be the primary. So none gets writes before the roles are known.
       declaredPrimary: primaries.length === 1 && primaries[0] === options,
       definesCluster: primaries.includes(options),
+      database,
     }
     return { spec, options }
   })

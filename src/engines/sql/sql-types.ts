@@ -10,7 +10,7 @@ export interface SqlTypes {
   readonly result: unknown
   readonly classified: SqlClassified
   readonly lease: Lease
-  readonly spec: NodeSpec
+  readonly spec: NodeSpec & { readonly database?: string | undefined }
   readonly node: EngineNode
 }
 

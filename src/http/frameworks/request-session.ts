@@ -2,6 +2,7 @@
 import { checkDatabase } from '../../core/support/check-database.js'
 import { ConfigurationError } from '../../core/support/errors.js'
 import type { Exchange, ExchangeOptions, HttpDatabase, HttpSession, UserId } from '../exchange.js'
+import { problemOfTwo } from './two-databases.js'
 
 /** Returns the ID of a request's user. The request is the framework's own object. */
 export type UserOf<R> = (request: R) => UserId | Promise<UserId>
@@ -29,16 +30,10 @@ export function findExchange<S extends HttpSession>(db: HttpDatabase<S>, request
 export function keepSession<S extends HttpSession>(db: HttpDatabase<S>, request: object, exchange: Exchange<S>): void {
   const keeper = request as { [SESSIONS]?: Kept | undefined }
   for (let other = keeper[SESSIONS]; other !== undefined; other = other.next) {
-    if (sharesTokens(exchange, other.exchange)) exchange.session.warn(SHARED_TOKENS)
+    const problem = problemOfTwo({ db, exchange }, other)
+    if (problem !== undefined) exchange.session.warn(problem)
   }
   keeper[SESSIONS] = { db, exchange, next: keeper[SESSIONS] }
-}
-
-const SHARED_TOKENS =
-  "two databases have the same secret and the same cookie.name or header, so each takes the other's tokens for its own. Give each database its own secret"
-
-function sharesTokens(a: Exchange, b: Exchange): boolean {
-  return a.carriers.some(name => b.carriers.includes(name)) && a.session.codec.hasKey(b.session.codec.keyId)
 }
 
 /** The request's session for this database. Throws `ConfigurationError` when the middleware has not run for this request. */

@@ -1,0 +1,36 @@
+/**
+ * Checks two database objects whose middlewares handle one request. Two ORMs on one database must accept each other's tokens, or a
+ * write through one is missed by the next read through the other. Databases on different clusters must not.
+ */
+import { isTokenless } from '../../core/token/history.js'
+import type { Exchange, HttpDatabase } from '../exchange.js'
+
+export interface Mounted {
+  /** The databases of the SQL engines can compare their servers. */
+  readonly db: HttpDatabase & { relationTo?(other: object): string }
+  readonly exchange: Exchange
+}
+
+const SHARED_TOKENS =
+  "two databases on different clusters have the same secret and the same cookie.name or header, so each takes the other's tokens for its own. Give each cluster its own secret"
+const SEPARATE_TOKENS =
+  'two database objects lead to the same database, but have different secrets, cookie names or headers, so a read through one can miss a write through the other. Give both the same secret, cookie.name and header'
+
+/** Returns the warning for the log, if any. */
+export function problemOfTwo(a: Mounted, b: Mounted): string | undefined {
+  const relation = a.db.relationTo?.(b.db) ?? 'other-cluster'
+  const isCommon = (carrier: string) => b.exchange.carriers.includes(carrier)
+  const { carriers } = a.exchange
+
+  if (relation === 'other-cluster') return carriers.some(isCommon) && acceptsTokens(a, b) ? SHARED_TOKENS : undefined
+  if (relation !== 'same-database' || [a, b].every(needsNoToken)) return undefined
+  return carriers.every(isCommon) && acceptsTokens(a, b) && acceptsTokens(b, a) ? undefined : SEPARATE_TOKENS
+}
+
+function acceptsTokens(reader: Mounted, writer: Mounted): boolean {
+  return reader.exchange.session.codec.hasKey(writer.exchange.session.codec.keyId)
+}
+
+function needsNoToken({ exchange }: Mounted): boolean {
+  return isTokenless(exchange.session.guarantee)
+}
