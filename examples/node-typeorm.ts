@@ -3,9 +3,9 @@ import { once } from 'node:events'
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { text } from 'node:stream/consumers'
-import pg from 'pg'
 import { readYourWrites } from 'tidemark/node'
-import { type TidemarkConfig, tidemark } from 'tidemark/postgres'
+import type { TidemarkConfig } from 'tidemark/postgres'
+import { attach } from 'tidemark/typeorm'
 import { DataSource, EntitySchema } from 'typeorm'
 
 interface Photo {
@@ -20,13 +20,9 @@ const PhotoEntity = new EntitySchema<Photo>({
   columns: { id: { type: Number, primary: true, generated: true }, author: { type: String }, caption: { type: String } },
 })
 
-export async function createApp(config: TidemarkConfig, port = 0) {
-  const db = await tidemark(config)
-  const orm = new DataSource({ type: 'postgres', driver: { ...pg, Pool }, entities: [PhotoEntity] })
-  // TypeORM creates its pool with the driver's `Pool`. This driver returns Tidemark's pool.
-  function Pool() {
-    return db.pool
-  }
+export async function createApp({ primary, ...options }: TidemarkConfig, port = 0) {
+  const orm = new DataSource({ type: 'postgres', url: primary as string, entities: [PhotoEntity] })
+  const db = await attach(orm, options)
   await orm.initialize()
   const photos = orm.getRepository(PhotoEntity)
   const newestFirst = { order: { id: 'desc' }, take: 20 } as const
@@ -62,7 +58,7 @@ export async function createApp(config: TidemarkConfig, port = 0) {
     url: `http://localhost:${(server.address() as AddressInfo).port}`,
     async close() {
       await new Promise(resolve => server.close(resolve))
-      // Ends the pool, and so also closes `db`.
+      // Also closes `db`.
       await orm.destroy()
     },
   }

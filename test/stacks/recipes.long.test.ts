@@ -19,7 +19,10 @@ const ADAPTERS: readonly Stack[] = [
   ['Knex 2.5', 'knex-2'],
   ['Knex 3.1', 'knex-3.1'],
   ['Knex 3.3', 'knex-3.3'],
+  ['Lucid 21', 'lucid'],
   ['Sequelize 6', 'sequelize'],
+  ['TypeORM 0.3', 'typeorm-0.3'],
+  ['TypeORM 1', 'typeorm-1'],
 ]
 const RECIPES: readonly Stack[] = [
   ['Drizzle', 'drizzle'],
@@ -34,7 +37,7 @@ const RECIPES: readonly Stack[] = [
   ['Prisma 7', 'prisma-7'],
   ['Prisma 8', 'prisma-8'],
   ['Sequelize 6, copied recipe', 'sequelize-copied'],
-  ['TypeORM', 'typeorm'],
+  ['TypeORM 1, copied recipe', 'typeorm-copied'],
 ]
 
 const REPLICA = 'replica-1'

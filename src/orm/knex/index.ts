@@ -9,7 +9,7 @@ import { bindBluebird } from './bind-bluebird.js'
 import { checkKnex } from './check-knex.js'
 import type { KnexClient } from './internals.js'
 import { knexSettings } from './knex-settings.js'
-import { followLucid, isLucid, knexOf } from './lucid.js'
+import { followLucid, isLucid, knexOf, type Lucid } from './lucid.js'
 import { sampleTimeout } from './sample-timeout.js'
 
 export type { AttachedDatabase, AttachOptions }
@@ -54,18 +54,22 @@ export async function attach<Database extends AsyncDisposable = AttachedDatabase
 
     const takeover = { attachment, engine, timeout }
     attachClient(client, pool, takeover)
-    if (isLucid(orm)) followLucid(orm, knex => attachSuccessor(knex, client, takeover))
+    if (isLucid(orm)) followLucid(orm, () => attachSuccessor(orm, client, takeover))
     attachment.db.partsForAdapter().bluebird.bind = bindBluebird
     return attachment
   })
 }
 
 /** For a Knex that replaces the `first` one. Its settings may differ, because Lucid's `patch()` replaces them. */
-function attachSuccessor(knex: unknown, first: KnexClient, takeover: Takeover): void {
+function attachSuccessor(lucid: Lucid, first: KnexClient, takeover: Takeover): void {
   const { attachment, engine } = takeover
-  const { client, pool } = checkKnex(knex)
-  client.version ??= first.version
+  try {
+    const { client, pool } = checkKnex(knexOf(lucid))
+    client.version ??= first.version
 
-  attachClient(client, pool, takeover)
-  attachment.reopen(() => knexSettings(client, client.config, pool, engine), { isChanged: true }).catch(() => {})
+    attachClient(client, pool, takeover)
+    attachment.reopen(() => knexSettings(client, client.config, pool, engine), { isChanged: true }).catch(() => {})
+  } catch (error) {
+    attachment.warn(`Lucid uses its own pool and no replica after it has reconnected: ${(error as Error).message}`)
+  }
 }

@@ -6,7 +6,7 @@ import type { DriverOptions } from '../attach/orm-engine.js'
 import { cannotCarryOver, checkMembers } from '../attach/refusal.js'
 import type { KnexClient } from './internals.js'
 
-interface Lucid {
+export interface Lucid {
   readonly primaryConnectionName: string
   readonly manager: {
     connect(name: string): void
@@ -39,15 +39,13 @@ export async function lucidsOptions(client: KnexClient): Promise<DriverOptions |
   return options
 }
 
-/** Calls `onKnex` for each later Knex of the default connection, before Lucid can use it. */
-export function followLucid({ manager, primaryConnectionName }: Lucid, onKnex: (knex: unknown) => void): void {
+/** Calls `onConnect` each time that Lucid has made a new Knex for the default connection, before it can use that Knex. */
+export function followLucid({ manager, primaryConnectionName }: Lucid, onConnect: () => void): void {
   const connect = manager.connect.bind(manager)
 
   manager.connect = name => {
     const earlier = manager.get(name)?.connection
     connect(name)
-
-    const { connection } = manager.get(name)
-    if (name === primaryConnectionName && connection !== earlier) onKnex(connection?.client)
+    if (name === primaryConnectionName && manager.get(name).connection !== earlier) onConnect()
   }
 }

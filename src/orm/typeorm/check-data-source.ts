@@ -1,8 +1,6 @@
 import { ConfigurationError } from '../../core/support/errors.js'
 import { checkMembers } from '../attach/refusal.js'
-import type { DataSource, DriverAccess } from './internals.js'
-
-export const SUPPORTED = 'TypeORM 0.3 or 1'
+import { type DataSource, type DriverAccess, SUPPORTED } from './internals.js'
 
 /** Throws {@link ConfigurationError} if the adapter cannot take the data source over. */
 export function checkDataSource(orm: unknown): DataSource {

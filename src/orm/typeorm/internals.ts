@@ -2,6 +2,8 @@
 import type { AttachedDatabase } from '../attach/options.js'
 import type { Connection, DriverOptions, OrmSettings } from '../attach/orm-engine.js'
 
+export const SUPPORTED = 'TypeORM 0.3 or 1'
+
 /** One server of `replication`, or the data source's options themselves. */
 export type Credentials = object
 

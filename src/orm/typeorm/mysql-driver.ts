@@ -3,8 +3,15 @@ import type { Pool } from 'mysql2'
 import type { AttachedDatabase } from '../attach/options.js'
 import type { DriverOptions } from '../attach/orm-engine.js'
 import { cannotCarryOver, checkMembers } from '../attach/refusal.js'
-import { SUPPORTED } from './check-data-source.js'
-import type { Credentials, DataSource, DataSourceOptions, Driver, DriverAccess, OwnPool } from './internals.js'
+import {
+  type Credentials,
+  type DataSource,
+  type DataSourceOptions,
+  type Driver,
+  type DriverAccess,
+  type OwnPool,
+  SUPPORTED,
+} from './internals.js'
 
 interface MysqlDriver extends Driver {
   mysql: object
@@ -19,7 +26,7 @@ export function driverAccess(source: DataSource): DriverAccess {
   const driver = source.driver as MysqlDriver
   const { mysql } = driver
   checkMembers(driver, ['createConnectionOptions'], SUPPORTED)
-  if (!('PromisePool' in mysql || 'createPoolPromise' in mysql)) {
+  if (!('createPoolPromise' in mysql)) {
     const advice = "Install mysql2, remove the option driver, and in TypeORM 0.3 set connectorPackage: 'mysql2'."
     throw cannotCarryOver('a driver other than mysql2', advice)
   }

@@ -16,6 +16,9 @@ const CONTROLS = {
   prisma: [/^.*\.\$extends.*\n/m, ''],
   trpc: ['{ user })(handler)', '{ user, lateWritesMs: 0 })(handler)'],
   nest: [SOCKET_GLUE, ''],
+  // The mistake that the recipe prevents.
+  'nest-prisma': ['return this.$extends', 'this.$extends'],
+  'nest-typeorm': ['this.photos.findOneBy({ id })', 'db.session().run(() => this.photos.findOneBy({ id }))'],
   websocket: [SOCKET_GLUE, ''],
   // The session of somebody else, who has written nothing.
   listen: ['findPhoto(Number(payload))', 'db.session().run(() => findPhoto(Number(payload)))'],

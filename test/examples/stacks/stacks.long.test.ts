@@ -52,6 +52,8 @@ const STACKS: readonly Stack[] = [
   { name: 'Prisma, $transaction', program: 'prisma', play: deleteTogether },
   { name: 'NestJS, Socket.IO gateway', program: 'nest', play: writeThenRead(overSocketIo, overHttp) },
   { name: 'NestJS, ws gateway', program: 'nest', env: { SOCKETS: 'ws' }, play: writeThenRead(overWs, overHttp) },
+  { name: 'NestJS, PrismaService', program: 'nest-prisma', play: readTogether },
+  { name: 'NestJS, TypeOrmModule', program: 'nest-typeorm', play: writeThenRead(overHttp, overHttp) },
   { name: 'tRPC, httpBatchStreamLink', program: 'trpc', play: writeThenRead(streamed, streamed), read: overTrpc('httpLink') },
   { name: 'WebSocket, then HTTP', program: 'websocket', play: writeThenRead(overWs, overHttp) },
   { name: 'LISTEN handler', program: 'listen', play: readInListener },
