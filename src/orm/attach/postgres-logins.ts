@@ -43,8 +43,8 @@ function delayStartup(client: pg.Client, provider: LoginProvider, driver: Driver
     const login = await provider(connectionParameters as never)
     if (isDestroyed(client)) return
 
-    // The driver applies its defaults, such as `PGPASSWORD`.
-    const { user, password } = new driver.Client({ user: client.user, ...login, ssl: false } as pg.ClientConfig)
+    // The driver applies its defaults, such as `PGPASSWORD`. Without `ssl`, it would refuse `PGSSLNEGOTIATION=direct`.
+    const { user, password } = new driver.Client({ user: client.user, ...login, ssl: true } as pg.ClientConfig)
     Object.assign(client, { user, password })
     Object.assign(connectionParameters, { user, password })
     startup.call(connection, { ...parameters, user })
