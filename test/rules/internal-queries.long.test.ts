@@ -18,8 +18,6 @@ import {
   withoutReplicaReads,
 } from './table/index.js'
 
-const APP = { username: 'app', password: 'app' }
-const MONITOR = { user: 'watcher', password: 'watcher' }
 const POOL_SIZE = 6
 /** Longer than a process trusts its last read of the token store's mark. */
 const LEASE_OVER_MS = 3_000
@@ -39,7 +37,7 @@ const SCHEMA = {
   ],
   mysql: [
     ...COMMON,
-    "CREATE USER app IDENTIFIED BY 'app', watcher IDENTIFIED BY 'watcher'",
+    'CREATE USER app, watcher',
     'GRANT SELECT, INSERT, UPDATE, DELETE, CREATE, SHOW VIEW, TRIGGER, REPLICATION CLIENT ON *.* TO app',
     'GRANT SELECT, REPLICATION CLIENT ON *.* TO watcher',
   ],
@@ -54,12 +52,15 @@ describeRule("internal queries never queue behind the application's", { schema: 
   test('while blocked writes hold every connection to the primary, known users read from the replica', async () => {
     const { cluster, engine } = servers
     const store = engine === 'mysql' ? mysqlTokenStore() : postgresTokenStore()
+    // Without TLS, mysql2 refuses the first login with a password.
+    const passwordOf = (user: string) => (engine === 'mysql' ? '' : user)
+    const monitor = { user: 'watcher', password: passwordOf('watcher') }
     const pool = engine === 'mysql' ? { connectionLimit: POOL_SIZE } : { max: POOL_SIZE }
 
     await using table = await Table.open(servers, {
-      login: APP,
+      login: { username: 'app', password: passwordOf('app') },
       except,
-      options: { monitor: MONITOR, store, storeTimeoutMs: 10_000, pool },
+      options: { monitor, store, storeTimeoutMs: 10_000, pool },
       middleware: { user: request => String(request.headers['x-user']) },
     })
     await using jam = new Jam(table, servers)
@@ -88,7 +89,9 @@ describeRule("internal queries never queue behind the application's", { schema: 
 
   const open = (user: string, table: string, log: string[]) =>
     tidemark({
-      nodes: servers.cluster.nodes.map(node => Object.assign(new URL(servers.url(node)), APP).href),
+      nodes: servers.cluster.nodes.map(
+        node => Object.assign(new URL(servers.url(node)), { username: 'app', password: 'app' }).href,
+      ),
       monitor: { user, password: user },
       store: postgresTokenStore({ table }),
       secret: SECRET,

@@ -17,7 +17,8 @@ import {
   withoutReplicaReads,
 } from './table/index.js'
 
-const APP = { username: 'app', password: 'app' }
+/** Without TLS, mysql2 refuses the first login with a password. */
+const loginOn = ({ engine }: Servers) => ({ username: 'app', password: engine === 'mysql' ? '' : 'app' })
 const PATIENTLY = { timeout: 45_000, interval: 300 }
 
 const COMMON = [
@@ -45,7 +46,7 @@ const SCHEMA = {
   ],
   mysql: [
     ...COMMON,
-    "CREATE USER app IDENTIFIED BY 'app'",
+    'CREATE USER app',
     'GRANT SELECT, DELETE, SHOW VIEW, TRIGGER, REPLICATION CLIENT ON *.* TO app',
     'GRANT staff TO app',
   ],
@@ -112,8 +113,6 @@ describeRule("a replica's failure never reaches the application", options, serve
       if (engine === 'postgres') await cluster.query('primary', "UPDATE replica_library SET version = '2.99'")
       await cluster.caughtUp()
       await cluster.restart(REPLICA)
-      await servers.pooler(REPLICA)?.command('KILL postgres')
-      await servers.pooler(REPLICA)?.command('RESUME postgres')
     }
 
     await table.each(async (cell, together) => {
@@ -150,7 +149,7 @@ describeRule("a replica's failure never reaches the application", options, serve
       })
     }
 
-    await using table = await Table.open(servers, { login: APP, except: withoutHooks(servers), ...hooksOf(hook) })
+    await using table = await Table.open(servers, { login: loginOn(servers), except: withoutHooks(servers), ...hooksOf(hook) })
     const LOGGED = /could not be set up/
 
     await table.each(async (cell, together) => {
@@ -216,7 +215,7 @@ describeRule("a replica's failure never reaches the application", options, serve
     const { cluster } = servers
     const settings = { pool_mode: 'session', default_pool_size: 20 }
     const poolers = await Promise.all(cluster.urls.map(url => startPgBouncer(url, { settings, users: { app: 'app' } })))
-    const nodes = poolers.map(({ url }) => Object.assign(new URL(url), APP).href)
+    const nodes = poolers.map(({ url }) => Object.assign(new URL(url), loginOn(servers)).href)
     const pool = { onConnect: (client: pg.ClientBase) => client.query('SET ROLE staff') }
 
     try {
