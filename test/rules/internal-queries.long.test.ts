@@ -7,6 +7,7 @@ import { postgresTokenStore, tidemark } from '../../src/engines/postgres/index.j
 import { grantsFor } from '../../src/engines/postgres/server/grants.js'
 import { SECRET, until } from '../support/database.js'
 import { DRIVERS } from './table/drivers.js'
+import { hereOn } from './table/here.js'
 import {
   type Cell,
   describeRule,
@@ -51,6 +52,7 @@ const pooler = { settings: { default_pool_size: POOL_SIZE }, users: { app: 'app'
 describeRule("internal queries never queue behind the application's", { schema: engine => SCHEMA[engine], pooler }, servers => {
   test('while blocked writes hold every connection to the primary, known users read from the replica', async () => {
     const { cluster, engine } = servers
+    const where = `SELECT port FROM ${hereOn(servers)}`
     const store = engine === 'mysql' ? mysqlTokenStore() : postgresTokenStore()
     // Without TLS, mysql2 refuses the first login with a password.
     const passwordOf = (user: string) => (engine === 'mysql' ? '' : user)
@@ -69,11 +71,11 @@ describeRule("internal queries never queue behind the application's", { schema: 
       const asUser = { headers: { 'x-user': `${cell.path} ${cell.mode}` } }
       await cell.write(`INSERT INTO notes VALUES (${newId()})`, asUser)
       await together(() => cluster.caughtUp())
-      await cell.untilOnReplica(undefined, asUser)
+      await cell.untilOnReplica(where, asUser)
 
       // A new name needs a lookup in the catalog, and `latest` a position query.
       await together(() => jam.begin())
-      await jam.untilOnReplica(cell, 'SELECT port, (SELECT count(*) FROM unseen) AS n FROM here', asUser)
+      await jam.untilOnReplica(cell, `${where} WHERE NOT EXISTS (SELECT id FROM unseen)`, asUser)
 
       // Only the token store and its mark can show that a replica that lags has a user's writes.
       await together(async () => {
@@ -81,7 +83,7 @@ describeRule("internal queries never queue behind the application's", { schema: 
         await cluster.query('primary', `INSERT INTO notes VALUES (${newId()})`)
         await sleep(LEASE_OVER_MS)
       })
-      if (cell.mode === 'sessions') await jam.untilOnReplica(cell, 'SELECT port FROM here', asUser)
+      if (cell.mode === 'sessions') await jam.untilOnReplica(cell, where, asUser)
     })
   })
 

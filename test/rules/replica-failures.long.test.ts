@@ -6,16 +6,8 @@ import { tidemark } from '../../src/engines/postgres/index.js'
 import { portOf, SECRET, until } from '../support/database.js'
 import { startPgBouncer } from '../support/pgbouncer.js'
 import { DRIVERS } from './table/drivers.js'
-import {
-  type Cell,
-  describeRule,
-  type Exception,
-  REPLICA,
-  type Servers,
-  Table,
-  WHERE,
-  withoutReplicaReads,
-} from './table/index.js'
+import { hereOn } from './table/here.js'
+import { type Cell, describeRule, type Exception, REPLICA, type Servers, Table, withoutReplicaReads } from './table/index.js'
 
 /** Without TLS, mysql2 refuses the first login with a password. */
 const loginOn = ({ engine }: Servers) => ({ username: 'app', password: engine === 'mysql' ? '' : 'app' })
@@ -52,8 +44,6 @@ const SCHEMA = {
   ],
 }
 
-/** A read that fails wherever `condition` is true, because its subquery returns two rows. */
-const failsIf = (condition: string, from = 'here') => `SELECT port, (SELECT id FROM pair WHERE ${condition}) AS id FROM ${from}`
 const TWO_ROWS = /more than (one|1) row/
 
 const linesOf = (cell: Cell, pattern: RegExp) => cell.application.log.filter(line => pattern.test(line))
@@ -61,26 +51,32 @@ const linesOf = (cell: Cell, pattern: RegExp) => cell.application.log.filter(lin
 /** Repeats a read until it fails. On a busy machine the primary may serve a few reads for other reasons. */
 async function expectError(read: () => Promise<unknown>, message: RegExp): Promise<void> {
   const outcome = () => read().then(() => 'no error', String)
-  await expect.poll(outcome, { ...PATIENTLY, timeout: 20_000 }).toMatch(message)
+  await expect.poll(outcome, PATIENTLY).toMatch(message)
 }
 
 const options = { schema: (engine: Servers['engine']) => SCHEMA[engine], pooler: { users: { app: 'app' } } }
 
 describeRule("a replica's failure never reaches the application", options, servers => {
+  const here = hereOn(servers)
+  const WHERE = `SELECT port FROM ${here}`
+
+  /** A read that fails wherever `condition` is true, because its subquery returns two rows. */
+  const failsIf = (condition: string, from = here) => `SELECT port, (SELECT id FROM pair WHERE ${condition}) AS id FROM ${from}`
+
   test('the primary retries a failed read, unless it timed out, has delivered rows, or is for replicas only', async () => {
     await using table = await Table.open(servers, { except: withoutReplicaReads })
     const port = portOf(servers.cluster.url(REPLICA, { direct: true }))
     const onReplica = failsIf(`port = ${port}`)
-    const afterManyRows = failsIf(`port = ${port} AND many.id = 900`, 'here, many')
+    const afterManyRows = failsIf(`port = ${port} AND many.id = 900`, `${here}, many`)
     const LOGGED = /failed a read that then succeeded on the primary/
 
     await table.each(async (cell, together) => {
-      await cell.untilOnReplica(`${failsIf('port = 0', 'here, many')} LIMIT 1`)
+      await cell.untilOnReplica(`${failsIf('port = 0', `${here}, many`)} LIMIT 1`)
 
       // The application's own errors are not held against the replica.
       await expect(cell.read(failsIf('port > 0'))).rejects.toThrow(TWO_ROWS)
       await expect(cell.read('SELECT port FROM here WHERE')).rejects.toThrow(/syntax/)
-      await cell.untilOnReplica()
+      await cell.untilOnReplica(WHERE)
       expect(linesOf(cell, /failed a read|could not be/)).toEqual([])
       await together(() => {})
 
@@ -118,11 +114,11 @@ describeRule("a replica's failure never reaches the application", options, serve
     await table.each(async (cell, together) => {
       const errors: unknown[] = []
       if (cell.path !== 'proxy') cell.application.db.pool.on('error', error => errors.push(error.message))
-      await cell.untilOnReplica()
+      await cell.untilOnReplica(WHERE)
       expect(linesOf(cell, COLLATION)).toEqual([])
 
       await together(restartWithNewLibrary)
-      await cell.untilOnReplica()
+      await cell.untilOnReplica(WHERE)
       expect(errors).toEqual([])
 
       // MySQL's collations are part of the server, and have no versions.
@@ -161,7 +157,7 @@ describeRule("a replica's failure never reaches the application", options, serve
       expect(linesOf(cell, LOGGED)).toEqual([expect.stringMatching(/read-only/)])
 
       await together(() => (writes = false))
-      await cell.untilOnReplica()
+      await cell.untilOnReplica(WHERE)
     })
   })
 
