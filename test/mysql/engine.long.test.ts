@@ -293,7 +293,7 @@ describeEachFlavor('the engine', flavor => {
       await until(() => isClosed, 'it is closed', PATIENCE_MS / 2)
     })
 
-    test('a statement’s error is the caller’s answer, once', async () => {
+    test('a statement’s error is the caller’s answer, and no failure of the replica', async () => {
       const { db } = await opened()
       await cluster.caughtUp()
       const rerouted = await collected('tidemark:reroute', async () => {

@@ -145,7 +145,7 @@ describe('errors', () => {
   test.each([
     ...['28P01', '53300', '57P01', '40001', '55000', '42501'].map(code => [code, `SELECT fails('${code}')`]),
     ['3D000', "SELECT pg_database_size('nope')"],
-  ])("%s of a statement is the caller's answer, and is not tried elsewhere", async (code, text) => {
+  ])('%s of a statement is retried on the primary, and is no failure of the replica', async (code, text) => {
     await open()
     const moved: unknown[] = []
     const note = (event: unknown) => void moved.push(event)
@@ -156,7 +156,7 @@ describe('errors', () => {
       .catch(thrown => thrown)
     unsubscribe('tidemark:reroute', note)
     expect([error.code, moved]).toEqual([code, []])
-    expect(error.message).not.toBe('on a replica: f')
+    expect(error.message).not.toBe('on a replica: t')
   })
 
   test('a read-only transaction that a replica refuses moves to the primary, with its settings', async () => {
