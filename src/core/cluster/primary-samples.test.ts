@@ -48,6 +48,15 @@ test('a position from before the clock was set back does not pass for a later on
   expect(after(poll(10n) + 1_000)).toBeUndefined()
 })
 
+test('an answer that was in flight while the process was frozen does not pass for a later one', () => {
+  const { time, poll, after } = sampled()
+  const frozenAt = poll(10n) + 500
+  time.wall += 120_000
+  poll(20n)
+  poll(30n)
+  expect(after(frozenAt + 1_000)).toBe(30n)
+})
+
 test('positions that a restore has taken back are forgotten', () => {
   const { poll, after } = sampled()
   const [first, second] = [poll(10n), poll(30n)]

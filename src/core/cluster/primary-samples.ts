@@ -25,10 +25,13 @@ export class PrimarySamples {
   /** Ordered by time, and each position includes the earlier ones. */
   #samples: Sample[] = []
   #locatedAt = Number.NEGATIVE_INFINITY
+  /** The wall clock minus the monotonic clock, at the last sample. */
+  #clockOffset: number
 
   constructor(cluster: Cluster, clock: Clock) {
     this.#cluster = cluster
     this.#clock = clock
+    this.#clockOffset = clock.wallNow() - clock.now()
     cluster.onChange(() => this.#sample())
   }
 
@@ -58,7 +61,11 @@ export class PrimarySamples {
     if (position === undefined) return
 
     this.#locatedAt = locatedAt
-    this.#add({ at: this.#clock.wallNow() - (this.#clock.now() - locatedAt), position })
+
+    // If the wall clock has jumped ahead, the query may have been sent before a freeze, and its answer read after it.
+    const earlierOffset = this.#clockOffset
+    this.#clockOffset = this.#clock.wallNow() - this.#clock.now()
+    this.#add({ at: locatedAt + Math.min(earlierOffset, this.#clockOffset), position })
   }
 
   /** Drops the samples that a failover, a restore or a clock that was set back has made invalid. */
