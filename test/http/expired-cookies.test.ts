@@ -8,6 +8,7 @@ import {
   type SimulatedSession,
   simulatedDatabase,
 } from '../../src/engines/simulated/index.js'
+import { betweenServices } from '../../src/http/client/services.js'
 import { tokenExchange } from '../../src/http/exchange.js'
 import { twoRegions } from '../engines/regions-kit.js'
 import { simulatedWorld } from '../engines/simulated-kit.js'
@@ -165,6 +166,17 @@ describe.each([
     for (const each of [session.fork(), db.session(session.token()), db.session().merge(session)]) {
       expect(await read(each)).toBe('written')
     }
+  })
+
+  test('a call to a service covers the late writes of a client that has no other', async () => {
+    const { db, pass, browser } = await begin()
+    ;(await browser.send(db, 'GET', async session => session.expectLateWrites(MINUTE))).arrive()
+    await pass(3 * MINUTE)
+
+    const { result: currentSession } = (await browser.send(db, 'GET', async session => session)).arrive()
+    const origin = 'https://orders.example'
+    const sent = await betweenServices({ currentSession }, { origins: [origin] }).call('GET', origin, async headers => headers)
+    expect(db.session(sent['Tidemark-Token']).history.writes.isZero).toBe(false)
   })
 
   test("the dashboard's explanation accepts every cookie", async () => {

@@ -69,7 +69,7 @@ export function betweenServices(db: { readonly currentSession: Session | undefin
     const lookup = session.startLookup()
     if (lookup !== undefined) await lookup
     // Sent even when empty, because the header asks the service to answer by header.
-    const token = sameHistory(session.history, EMPTY_HISTORY) ? '' : session.token()
+    const token = sameHistory(session.causal.withExpired(session.history), EMPTY_HISTORY) ? '' : session.token()
     try {
       const answer = await send({ [header]: token })
       acceptAnswer(session, answer, header, mayWrite(method))
