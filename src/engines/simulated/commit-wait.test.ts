@@ -4,6 +4,8 @@ import { primary } from '../../core/routing/primary.js'
 import { replica } from '../../core/routing/replica.js'
 import { COMMITTED } from '../../core/routing/write-policy.js'
 import { memoryTokenStore } from '../../core/session/token-store.js'
+import { TokenCodec } from '../../core/token/codec.js'
+import { UNCERTAIN_HISTORY } from '../../core/token/history.js'
 import { tokenExchange } from '../../http/exchange.js'
 import { SimulatedCluster } from './cluster.js'
 import { type SimulatedDatabaseConfig, simulatedDatabase } from './simulated-database.js'
@@ -171,6 +173,18 @@ describe('a known user without a token, while others write steadily', () => {
     const next = request(new Headers({ cookie: cookiesOf(inDoubt).join('; ') }))
     expect(await readIn(next.session)).toEqual(['own', 'primary'])
     expect(cookiesOf(next)).not.toEqual([])
+  })
+
+  test('gets no cookie without a secret in exchange for those of other processes', async () => {
+    const { reader } = await busy({ secret: undefined })
+    const cookie = ['a', 'b'].map(letter => {
+      const token = new TokenCodec({ secret: letter.repeat(32) }).encode(UNCERTAIN_HISTORY, { boundTo: 'ann' })
+      return `tidemark.last-${token.slice(3, 8)}=1-00000000.${token}`
+    })
+
+    const response = new Headers()
+    tokenExchange(reader)(new Headers({ cookie: cookie.join('; ') }), { user: 'ann', method: 'GET' }).apply(response)
+    expect(response.getSetCookie()).toEqual([])
   })
 
   test('sees a write that skipped the wait before identify(), also without a secret', async () => {

@@ -59,7 +59,9 @@ export class ResponseTokens {
   #lines(response: HeaderReader, status: number): readonly Line[] {
     const { session, received, carrier } = this.#context
     const hasChanged = session.changed || this.#hasNewUncertainty
-    if (!hasChanged && received.tokens.length === 0) return []
+    // Without a secret, each process would answer the tokens of the others with an uncertain one of its own.
+    const mayCombine = session.needs.usesTokens ? received.tokens.length > 0 : session.accepted.length > 0
+    if (!hasChanged && !mayCombine) return []
 
     const purpose = hasChanged ? this.#purposeOfChange() : 'optional'
     if (this.#staysCacheable(response, purpose)) return []
