@@ -138,6 +138,28 @@ describeEachEngine('tidemark/typeorm', servers => {
     await expect.poll(() => servers.cluster.query('primary', `SELECT 1 FROM ${open} = ${id}`)).toEqual([])
   })
 
+  test('a fork that creates a driver in each initialize() stays attached', async () => {
+    const source = create()
+    const { initialize } = source
+    const Driver = source.driver.constructor as new (source: DataSource) => DataSource['driver']
+    Reflect.deleteProperty(source, 'driver')
+    source.initialize = () => initialize.call(Object.assign(source, { driver: new Driver(source) }))
+
+    await expect(attach(source, servers.options())).rejects.toThrow('Call attach() after initialize()')
+    const db = await attach(await source.initialize(), servers.options())
+    const pool = db.pool as pg.Pool
+    const listeners = () => pool.eventNames().map(event => [event, pool.listenerCount(event)])
+    const before = listeners()
+
+    await source.destroy()
+    const { url } = source.options as { url: string }
+    await expect(source.setOptions({ url: `${url}_missing` }).initialize()).rejects.toThrow()
+    await source.setOptions({ url }).initialize()
+
+    await expectOnReplica(db, () => source.manager.find(Here))
+    expect(listeners()).toEqual(before)
+  })
+
   test('a refusal leaves TypeORM working', async () => {
     const source = create()
     await expect(attach(DataSource as never, {})).rejects.toThrow('needs the result of new DataSource')

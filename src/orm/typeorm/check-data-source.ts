@@ -5,8 +5,11 @@ import { type DataSource, type DriverAccess, SUPPORTED } from './internals.js'
 /** Throws {@link ConfigurationError} if the adapter cannot take the data source over. */
 export function checkDataSource(orm: unknown): DataSource {
   const source = orm as DataSource | undefined
-  if (typeof source?.createQueryRunner !== 'function' || source.driver?.options === undefined) {
+  if (typeof source?.createQueryRunner !== 'function') {
     throw new ConfigurationError('attach() of tidemark/typeorm needs the result of new DataSource(…) as its first argument')
+  }
+  if (source.driver?.options === undefined) {
+    throw new ConfigurationError('this data source has no driver yet, as in a fork of TypeORM. Call attach() after initialize()')
   }
 
   const { type } = source.driver.options

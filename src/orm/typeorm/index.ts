@@ -5,6 +5,7 @@ import { loadEngine } from '../attach/load-engine.js'
 import type { AttachedDatabase, AttachOptions } from '../attach/options.js'
 import { checkDataSource, loadDriverAccess } from './check-data-source.js'
 import { hintQueryRunners } from './hint-query-runners.js'
+import { onReplacedDriver } from './replaced-driver.js'
 import { takeOverDriver } from './take-over-driver.js'
 import { typeormSettings } from './typeorm-settings.js'
 
@@ -40,17 +41,20 @@ export async function attach<Database extends AsyncDisposable = AttachedDatabase
   options: AttachOptions,
 ): Promise<Database> {
   const source = checkDataSource(dataSource)
-  const { driver } = source
 
   return attachOnce(source, options, async () => {
-    const access = await loadDriverAccess(source)
+    let access = await loadDriverAccess(source)
     const engine = await loadEngine(access.engine, access.module)
-    const read = () => typeormSettings(driver, access, engine)
+    const read = () => typeormSettings(source.driver, access, engine)
     const opening = { engine, settings: await read(), options }
 
     const isOrmClosed = () => access.pools().length === 0
     const attachment = await (isOrmClosed() ? Attachment.closed(opening) : Attachment.open({ ...opening, isOrmClosed }))
-    await takeOverDriver(driver, access, attachment, read)
+    await takeOverDriver(source.driver, access, attachment, read)
+    onReplacedDriver(source, async () => {
+      access = await loadDriverAccess(source)
+      await takeOverDriver(source.driver, access, attachment, read)
+    })
 
     let hasWarned = false
     hintQueryRunners(source, () => {
@@ -58,7 +62,7 @@ export async function attach<Database extends AsyncDisposable = AttachedDatabase
       hasWarned = true
       attachment.warn(BYPASSED)
     })
-    if (driver.options.replication?.defaultMode === 'master') attachment.warn(ALL_ON_PRIMARY)
+    if (source.driver.options.replication?.defaultMode === 'master') attachment.warn(ALL_ON_PRIMARY)
     return attachment
   })
 }

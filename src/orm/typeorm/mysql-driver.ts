@@ -22,6 +22,9 @@ interface MysqlDriver extends Driver {
 
 const EVENTS = ['connection', 'acquire', 'release', 'enqueue']
 
+/** One for each database, so that its listeners do not stack up when a fork replaces the driver. */
+const POOL_MAKERS = new WeakMap<AttachedDatabase, () => Pool>()
+
 export function driverAccess(source: DataSource): DriverAccess {
   const driver = source.driver as MysqlDriver
   const { mysql } = driver
@@ -42,7 +45,8 @@ export function driverAccess(source: DataSource): DriverAccess {
     optionsFor: async credentials => driver.createConnectionOptions(driver.options, credentials),
     setUp: () => undefined,
     redirect(db) {
-      const createPool = pools(db)
+      const createPool = POOL_MAKERS.get(db) ?? pools(db)
+      POOL_MAKERS.set(db, createPool)
       const createPoolCluster = () => clusterOf(createPool())
       driver.mysql = Object.create(mysql, { createPool: { value: createPool }, createPoolCluster: { value: createPoolCluster } })
       return () => {

@@ -13,6 +13,9 @@ interface PostgresDriver extends Driver {
   createPool(options: DataSourceOptions, credentials: Credentials): Promise<pg.Pool>
 }
 
+/** One for each database, so that its listeners do not stack up when a fork replaces the driver. */
+const POOL_MAKERS = new WeakMap<AttachedDatabase, () => pg.Pool>()
+
 export function driverAccess(source: DataSource): DriverAccess {
   const driver = source.driver as PostgresDriver
   const { postgres, createPool } = driver
@@ -40,7 +43,8 @@ export function driverAccess(source: DataSource): DriverAccess {
     },
     setUp: () => (driver.options.logNotifications ? notificationLogger(source) : undefined),
     redirect(db) {
-      const createPrimaryPool = primaryPools(db)
+      const createPrimaryPool = POOL_MAKERS.get(db) ?? primaryPools(db)
+      POOL_MAKERS.set(db, createPrimaryPool)
       driver.createPool = (options, credentials) => {
         const isPrimary = credentials === (options.replication?.master ?? options)
         return createWith(isPrimary ? createPrimaryPool : db.partsForAdapter().createPool, credentials)
