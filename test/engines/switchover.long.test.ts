@@ -70,6 +70,27 @@ describe('PostgreSQL', () => {
     expect(await ended).toMatchObject([{ status: 'rejected' }, { status: 'rejected' }])
   })
 
+  test('a waiting write never runs if its client is ended', async () => {
+    await using db = await onPostgres(configOf(cluster, PATIENT))
+    const [ended, kept] = [await db.background.pool.connect(), await db.background.pool.connect()]
+
+    await cluster.stop('primary')
+    await until(() => !db.status().some(({ role, usable }) => role === 'primary' && usable), 'the outage is known')
+    const writes = Promise.allSettled([
+      ended.query('INSERT INTO orders VALUES (-2)'),
+      kept.query('INSERT INTO orders VALUES (-3)'),
+    ])
+    await hasWaiters(db, 2)
+
+    await (ended as unknown as pg.Client).end()
+    await cluster.start('primary')
+    const results = await writes
+    for (const client of [ended, kept]) client.release()
+
+    expect(results).toMatchObject([{ status: 'rejected' }, { status: 'fulfilled' }])
+    expect(await cluster.query('primary', 'SELECT id FROM orders WHERE id IN (-2, -3)')).toHaveLength(1)
+  })
+
   test('a refused login does not wait', async () => {
     await cluster.query('primary', "CREATE ROLE app LOGIN SUPERUSER PASSWORD 'pw'")
     const url = Object.assign(new URL(cluster.url('primary')), { username: 'app', password: 'pw' }).href

@@ -126,6 +126,13 @@ export class Checkout extends SqlCheckout<PostgresTypes, HeldConnection> {
     return lease.connection
   }
 
+  /** Call it before the application ends that connection. Statements that wait for its replacement must not run later. */
+  beforeEnd(): void {
+    const mayReconnect = this.outlivesConnection || this.connection === undefined
+    if (mayReconnect && this.isBusy) this.queue.abort()
+    this.keepConnection()
+  }
+
   /** Sets the parser for a PostgreSQL type, from the client's next statement on. A query's own `types` come first. */
   readonly setTypeParser = (...args: unknown[]): void => {
     this.#types ??= new this.#options.driver.TypeOverrides(this.#ownTypes)

@@ -253,7 +253,7 @@ export class PoolRequests {
     const pipeline = this.primary.spec.clientConfig.pipeline === true
     const connection = await checkout.connect(pipeline)
     const end = (callback: () => void) => {
-      checkout.keepConnection()
+      checkout.beforeEnd()
       const current = checkout.connection ?? connection
       // Tidemark pipelines its position query behind a write. Then the driver would wait for the write, and not fail it.
       if (!pipeline) setPipelined(current, false)
