@@ -18,7 +18,8 @@ export function ormEngine(driver: Driver): OrmEngine {
   return {
     withoutUrl(options) {
       const config = copyOf(options)
-      if (!config.connectionString) return { ...config }
+      // The driver applies no default to a password function, which a copy of `db.pool.options` may have.
+      if (!config.connectionString) return { ...config, password: config.password || process.env.PGPASSWORD }
 
       // A `stream` function may open a socket.
       const { stream: _, ...others } = config

@@ -7,6 +7,7 @@ import type { Cluster } from '../../../core/cluster/cluster.js'
 import type { Node } from '../../../core/node/node.js'
 import type { Observation } from '../../../core/position/lineage.js'
 import type { Clock } from '../../../core/support/clock.js'
+import { loginProviders } from '../../sql/login-providers.js'
 import type { PostgresNodeSpec } from '../config.js'
 import { byDeadline, Dialer, LateError } from '../driver/dialer.js'
 import { type Driver, destroy, processIdOf, setPipelined } from '../driver/driver.js'
@@ -175,18 +176,23 @@ export class MonitorConnection {
 function newClient(spec: PostgresNodeSpec, driver: Driver): pg.Client {
   const config = spec.monitorConfig ?? spec.clientConfig
   const { password } = config
-  const told = typeof password === 'function' && {
-    // The driver passes the connection's parameters, although its types do not say so.
-    password: async (...parameters: []) => {
-      try {
-        return await password(...parameters)
-      } catch (cause) {
-        throw new MonitorPasswordError(cause)
-      }
-    },
-  }
+  const marked = typeof password === 'function' && { password: withMarkedFailures(password) }
+  const provider = loginProviders.get(password as never)
+  if (marked && provider !== undefined) loginProviders.set(marked.password, withMarkedFailures(provider))
+
   // Pipelined, because cancel requests for many statements may come while the server is being asked for its position.
-  return new driver.Client({ ...config, ...told, ...PIPELINED })
+  return new driver.Client({ ...config, ...marked, ...PIPELINED })
+}
+
+/** Passes all arguments on: the driver gives the connection's parameters, although its types do not say so. */
+function withMarkedFailures<Args extends unknown[], T>(get: (...args: Args) => T | Promise<T>): (...args: Args) => Promise<T> {
+  return async (...args) => {
+    try {
+      return await get(...args)
+    } catch (cause) {
+      throw new MonitorPasswordError(cause)
+    }
+  }
 }
 
 /** The newest timeline among the names of the server's log files. `undefined` when the role may not see them. */
