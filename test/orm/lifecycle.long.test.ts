@@ -1,8 +1,13 @@
 /** What all three adapters do alike: closing, reopening, credentials and setup hooks. */
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { setImmediate } from 'node:timers/promises'
 import mysql from 'mysql2'
+import pg from 'pg'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { type Clock, systemClock, type Timer } from '../../src/core/support/clock.js'
 import type { AttachOptions } from '../../src/orm/attach/options.js'
+import { createWorkspace } from '../../src/testing/workspace.js'
 import { tcpProxy } from '../support/tcp-proxy.js'
 import { ADAPTERS, type Login, type OrmConfig } from './adapters.js'
 import { describeEachEngine, expectOnReplica, inSession, newId, REPLICA, type Servers, WHERE } from './servers.js'
@@ -146,6 +151,21 @@ function testAdapters(servers: Servers): void {
       await expect(orm.attach(options)).rejects.toThrow('already called')
     })
 
+    test.runIf(name === 'TypeORM')('calls of initialize() that overlap open the database once', async () => {
+      const { orm, db } = await attached()
+      await orm.close()
+      const { core: closed } = db.partsForAdapter()
+
+      // Requests that each find `isInitialized` false arrive while the first one waits for the servers.
+      const first = orm.reopen()
+      while (db.partsForAdapter().core === closed) await setImmediate()
+      const { core: opened } = db.partsForAdapter()
+      await Promise.all([first, orm.reopen(), orm.reopen()])
+
+      expect(db.partsForAdapter().core === opened).toBe(true)
+      await expectOnReplica(db, () => orm.query(WHERE))
+    })
+
     test("each login uses the ORM's current user and secret, on each server", async () => {
       let login = loginOf('ada')
       const { orm, db } = await attached({ login: () => login })
@@ -160,6 +180,29 @@ function testAdapters(servers: Servers): void {
       await expectOnReplica(db, () => orm.query(WHO), { who: 'bob' })
       await expect.poll(() => orm.query(WHO)).toEqual([{ node: 'primary', who: 'bob' }])
       expect(await connectionsOf('ada')).toEqual([])
+      await expect.poll(() => db.partsForAdapter().core.nodes.filter(({ node }) => node.limitation)).toHaveLength(0)
+    })
+
+    test.runIf(isPostgres).for(['PGPASSWORD', 'PGPASSFILE'])('without a password of the ORM, %s applies', async variable => {
+      const { password, ...others } = servers.login()
+      const workspace = await createWorkspace()
+      const file = join(workspace.directory, 'pgpass')
+      writeFileSync(file, `*:*:*:*:${password}\n`, { mode: 0o600 })
+      vi.stubEnv(variable, variable === 'PGPASSWORD' ? password : file)
+      onTestFinished(async () => {
+        vi.unstubAllEnvs()
+        await workspace.remove()
+      })
+
+      const { db } = await attached({ login: () => others as Login })
+      expect(db.status()).toMatchObject([{ usable: true }, { usable: true }])
+      if (variable !== 'PGPASSWORD') return
+
+      const { options } = db.pool as pg.Pool
+      const ownClient = new pg.Client({ ...options, password: options.password })
+      onTestFinished(() => ownClient.end())
+      await ownClient.connect()
+      expect((await ownClient.query(WHERE)).rows).toEqual(ON_PRIMARY)
     })
 
     test.for(['always', 'once'])('a hook that wraps query %s has one wrapper after resets', async how => {

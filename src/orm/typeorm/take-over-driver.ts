@@ -24,7 +24,7 @@ export async function takeOverDriver(driver: Driver, access: DriverAccess, attac
   }
   const endOwnPools = ownPools.map(endWhenUnused)
 
-  driver.connect = async () => {
+  const reconnect = async () => {
     try {
       await attachment.reopen(read, { isChanged: true })
       await connect()
@@ -33,6 +33,16 @@ export async function takeOverDriver(driver: Driver, access: DriverAccess, attac
       await attachment.close()
       throw error
     }
+  }
+
+  // `isInitialized` stays false while TypeORM connects, so each request may call `initialize()`. If each call restarted the
+  // database, steady traffic could keep it from ever opening.
+  let connecting: Promise<void> | undefined
+  driver.connect = () => {
+    connecting ??= reconnect().finally(() => {
+      connecting = undefined
+    })
+    return connecting
   }
   driver.disconnect = async () => {
     const ending = endOwnPools.splice(0).map(end => end())
