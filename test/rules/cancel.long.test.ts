@@ -10,7 +10,7 @@ import { type TcpProxy, tcpProxy } from '../support/tcp-proxy.js'
 import { lock, untilBlocked, untilNoneBlocked } from './locks.js'
 import { expectDone, outcomeOf, stopPrimary, untilWaiting, WAITS_FOR_FAILOVER } from './outage.js'
 import { DRIVERS } from './table/drivers.js'
-import { type Caller, type Cell, describeRule, type Exception, newId, REPLICA, Table, WHERE } from './table/index.js'
+import { type Caller, type Cell, describeRule, type Exception, newId, REPLICA, Table } from './table/index.js'
 
 const POST = { method: 'POST' }
 const POOL_SIZE = 12
@@ -258,7 +258,7 @@ describeRule('cancelled work never runs later', { schema, links: true }, servers
         await cell.untilOnReplica()
         await together(() => servers.cluster.halfOpen(REPLICA))
         // More reads than the replica's pool has idle connections.
-        await Promise.all([cell.read(WHERE), cell.read(WHERE), cell.read(WHERE)])
+        await Promise.all([cell.read(cell.where), cell.read(cell.where), cell.read(cell.where)])
 
         await together(() => {
           for (const application of table.applications) void application.close().then(() => closed.add(application))

@@ -7,7 +7,6 @@ import { postgresTokenStore, tidemark } from '../../src/engines/postgres/index.j
 import { grantsFor } from '../../src/engines/postgres/server/grants.js'
 import { SECRET, until } from '../support/database.js'
 import { DRIVERS } from './table/drivers.js'
-import { hereOn } from './table/here.js'
 import {
   type Cell,
   describeRule,
@@ -52,7 +51,7 @@ const pooler = { settings: { default_pool_size: POOL_SIZE }, users: { app: 'app'
 describeRule("internal queries never queue behind the application's", { schema: engine => SCHEMA[engine], pooler }, servers => {
   test('while blocked writes hold every connection to the primary, known users read from the replica', async () => {
     const { cluster, engine } = servers
-    const where = `SELECT port FROM ${hereOn(servers)}`
+    const where = `SELECT port FROM ${servers.here}`
     const store = engine === 'mysql' ? mysqlTokenStore() : postgresTokenStore()
     // Without TLS, mysql2 refuses the first login with a password.
     const passwordOf = (user: string) => (engine === 'mysql' ? '' : user)

@@ -4,7 +4,7 @@ import { createPool } from 'mysql2/promise'
 import pg from 'pg'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { memoryTokenStore } from '../../src/index.js'
-import { type Cell, describeRule, type Exception, newId, REPLICA, type Servers, Table, User, WHERE } from './table/index.js'
+import { type Cell, describeRule, type Exception, newId, REPLICA, type Servers, Table, User } from './table/index.js'
 import type { Together } from './table/table.js'
 
 // Others commit several times within the lag, so the replica never has the primary's newest position. The bound of commit wait
@@ -120,7 +120,7 @@ function userOf({ headers }: IncomingMessage): string | undefined {
 }
 
 async function isOnReplica(cell: Cell, nextRequest: NextRequest): Promise<boolean> {
-  return cell.nodeOf(await cell.read(WHERE, nextRequest())) === REPLICA
+  return cell.nodeOf(await cell.read(cell.where, nextRequest())) === REPLICA
 }
 
 /** Returns the function that stops the writes. */

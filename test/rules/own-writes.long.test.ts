@@ -7,7 +7,7 @@ describeRule('an author reads their own write', {}, servers => {
 
     await table.each(async (cell, together) => {
       const id = newId()
-      const read = `SELECT port FROM here, notes WHERE id = ${id}`
+      const read = `SELECT port FROM ${servers.here}, notes WHERE id = ${id}`
       await cell.untilOnReplica()
       await together(() => servers.cluster.pause(REPLICA))
 

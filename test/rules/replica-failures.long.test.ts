@@ -6,7 +6,6 @@ import { tidemark } from '../../src/engines/postgres/index.js'
 import { portOf, SECRET, until } from '../support/database.js'
 import { startPgBouncer } from '../support/pgbouncer.js'
 import { DRIVERS } from './table/drivers.js'
-import { hereOn } from './table/here.js'
 import { type Cell, describeRule, type Exception, REPLICA, type Servers, Table, withoutReplicaReads } from './table/index.js'
 
 /** Without TLS, mysql2 refuses the first login with a password. */
@@ -57,7 +56,7 @@ async function expectError(read: () => Promise<unknown>, message: RegExp): Promi
 const options = { schema: (engine: Servers['engine']) => SCHEMA[engine], pooler: { users: { app: 'app' } } }
 
 describeRule("a replica's failure never reaches the application", options, servers => {
-  const here = hereOn(servers)
+  const here = servers.here
   const WHERE = `SELECT port FROM ${here}`
 
   /** A read that fails wherever `condition` is true, because its subquery returns two rows. */
@@ -75,7 +74,7 @@ describeRule("a replica's failure never reaches the application", options, serve
 
       // The application's own errors are not held against the replica.
       await expect(cell.read(failsIf('port > 0'))).rejects.toThrow(TWO_ROWS)
-      await expect(cell.read('SELECT port FROM here WHERE')).rejects.toThrow(/syntax/)
+      await expect(cell.read(`${WHERE} WHERE`)).rejects.toThrow(/syntax/)
       await cell.untilOnReplica(WHERE)
       expect(linesOf(cell, /failed a read|could not be/)).toEqual([])
       await together(() => {})
@@ -226,8 +225,8 @@ describeRule("a replica's failure never reaches the application", options, serve
   })
 })
 
-function timesOutAt(port: number, { engine }: Servers): string {
-  if (engine === 'postgres') return `SELECT port, times_out_at(${port}) FROM here`
+function timesOutAt(port: number, { engine, here }: Servers): string {
+  if (engine === 'postgres') return `SELECT port, times_out_at(${port}) FROM ${here}`
   const endless = `SELECT count(*) FROM many a, many b, many c, many d WHERE a.id + b.id + c.id + d.id > port`
   return `SELECT /*+ MAX_EXECUTION_TIME(50) */ port, IF(port = ${port}, (${endless}), 0) FROM here`
 }

@@ -37,11 +37,10 @@ const patient = (kind: ApplicationKind) => ({
 const untilStale = (what: string, read: () => Promise<unknown[]>) =>
   until(async () => (await read()).length === 0, `a replica serves ${what}`)
 
-const rowOf = (id: number) => `SELECT port FROM here, notes WHERE id = ${id}`
-
 const SERVERS = { replicas: 2, schema: () => ['INSERT INTO notes VALUES (0)'], pooler: { settings: { server_login_retry: 1 } } }
 
 describeRule('a request never goes back in time', SERVERS, servers => {
+  const rowOf = (id: number) => `SELECT port FROM ${servers.here}, notes WHERE id = ${id}`
   const onReplicas = (action: (node: string) => Promise<unknown>) => Promise.all(REPLICAS.map(action))
   const resumeAfterTest = () =>
     onTestFinished(async () => {
@@ -195,7 +194,10 @@ async function stopAfterReceiving({ cluster, engine }: Servers, replica: string)
 /** Without a receiver, a standby cannot prove its timeline. So the receiver starts again, and a lag holds the rest of the log back. */
 async function applyOnlyReceived({ cluster }: Servers, replica: string, lastId: number): Promise<void> {
   await cluster.resume(replica)
-  await until(async () => (await cluster.query(replica, rowOf(lastId))).length > 0, `${replica} has applied its log`)
+  await until(
+    async () => (await cluster.query(replica, `SELECT id FROM notes WHERE id = ${lastId}`)).length > 0,
+    `${replica} has applied its log`,
+  )
   await cluster.lag(replica, HOUR_MS)
   await cluster.resumeReceiver(replica)
 }

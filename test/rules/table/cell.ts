@@ -7,9 +7,6 @@ import { type Caller, PATHS, type PathName } from './paths.js'
 import type { Servers } from './servers.js'
 import type { RequestOptions, Site } from './site.js'
 
-/** Answered by each server with its own port: see `Servers.nodeAt`. */
-export const WHERE = 'SELECT port FROM here'
-
 const WARM_UP_MS = 60_000
 
 /** An application that runs. The cells of its paths share it. */
@@ -48,6 +45,11 @@ export class Cell {
     return `${this.path} × ${this.mode}`
   }
 
+  /** A read for {@link nodeOf}. */
+  get where(): string {
+    return `SELECT port FROM ${this.#servers.here}`
+  }
+
   /** Runs `work` as one request of a user. */
   request<T>(work: (caller: Caller) => Promise<T>, options: CellRequestOptions = {}): Promise<T> {
     const { application, mode } = this
@@ -84,7 +86,7 @@ export class Cell {
    * Repeats a read of `here` until a replica serves it. A new process reads from the primary until it has loaded the
    * catalog, compared the servers' settings and, with commit wait, found a replica in sync.
    */
-  async untilOnReplica(sql = WHERE, options?: CellRequestOptions): Promise<void> {
+  async untilOnReplica(sql = this.where, options?: CellRequestOptions): Promise<void> {
     const deadline = performance.now() + WARM_UP_MS
     while (this.nodeOf(await this.read(sql, options)) === this.#servers.cluster.primary) {
       if (performance.now() > deadline) throw new Error(`no replica has served: ${sql}`)

@@ -14,12 +14,18 @@ export const REPLICA = 'replica-1'
 /** Enough for every cell to hold a connection at the same time. */
 const MAX_CONNECTIONS = 400
 
+/**
+ * This is no view, because a read of a view uses a replica only within a second of a catalog check, which a busy machine may
+ * miss. It names a table, because the proxy sends other reads to the primary.
+ */
+const HERE_ON_POSTGRES = '(SELECT inet_server_port() AS port FROM (SELECT count(*) FROM notes) AS one) AS here'
+
 export interface ServerOptions {
   /** Default 1. */
   readonly replicas?: number
   /** See `StartClusterOptions.links`. A link lies between PgBouncer and its server. */
   readonly links?: boolean
-  /** Runs on the primary, after the tables `notes (id)` and `here (port)` are created. */
+  /** Runs on the primary, after the table `notes (id)` is created. */
   readonly schema?: (engine: Engine) => readonly string[]
   readonly pooler?: PgBouncerOptions
   /** The kinds of server on which the rule cannot hold, each with its reason. */
@@ -30,10 +36,12 @@ export interface Servers {
   readonly kind: ServerKind
   readonly engine: Engine
   readonly cluster: Cluster
+  /** For a FROM clause: one row, whose `port` is that of the server that answers. */
+  readonly here: string
   /** The address that the application uses. It leads through the node's PgBouncer, if there is one. */
   url(node: string): string
   pooler(node: string): PgBouncer | undefined
-  /** The name of the node that has answered `SELECT port FROM here` with this port. */
+  /** The name of the node that has this `port` in {@link here}. */
   nodeAt(port: unknown): string | undefined
 }
 
@@ -58,7 +66,7 @@ function useServers(kind: ServerKind, options: ServerOptions): Servers {
     cluster = await start({ replicas, links, settings: { max_connections: String(MAX_CONNECTIONS) } })
 
     await cluster.query('primary', 'CREATE TABLE notes (id int PRIMARY KEY)')
-    await (engine === 'mysql' ? labelMysqlNodes(cluster) : labelPostgresNodes(cluster))
+    if (engine === 'mysql') await labelMysqlNodes(cluster)
     for (const statement of schema?.(engine) ?? []) await cluster.query('primary', statement)
     await cluster.caughtUp()
 
@@ -75,6 +83,7 @@ function useServers(kind: ServerKind, options: ServerOptions): Servers {
   return {
     kind,
     engine,
+    here: engine === 'mysql' ? 'here' : HERE_ON_POSTGRES,
     get cluster() {
       return cluster
     },
@@ -82,10 +91,6 @@ function useServers(kind: ServerKind, options: ServerOptions): Servers {
     pooler: node => poolers.get(node),
     nodeAt: port => cluster.nodes.find(node => portOf(cluster.url(node, { direct: true })) === Number(port)),
   }
-}
-
-async function labelPostgresNodes(cluster: Cluster): Promise<void> {
-  await cluster.query('primary', 'CREATE VIEW here AS SELECT inet_server_port() AS port')
 }
 
 /** A read of `@@port` would run on the primary, so each server gets its port as a row that is not replicated. */
