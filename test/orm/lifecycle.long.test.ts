@@ -80,7 +80,8 @@ function testAdapters(servers: Servers): void {
       for (const _ of [1, 2]) {
         await orm.close()
         await expect.poll(() => connectionsOf('ada')).toEqual([])
-        expect(clock.timers.size).toBe(0)
+        // One timer, which keeps no process alive, cuts the sockets that their servers have not closed by then.
+        await expect.poll(() => clock.timers.size).toBe(0)
         expect(await errorOfPool()).toBeInstanceOf(Error)
 
         const reopening = orm.reopen()
@@ -132,6 +133,28 @@ function testAdapters(servers: Servers): void {
       await orm.close()
       login = servers.login()
       expect(await reopenAndRead()).toEqual(ON_PRIMARY)
+      await expectOnReplica(db, () => orm.query(WHERE))
+    })
+
+    test.runIf(isPostgres && name === 'Knex')('a reopening applies changed options of the driver', async () => {
+      let login = { ...servers.login(), application_name: 'before' }
+      const { orm } = await attached({ login: () => login })
+
+      await orm.close()
+      login = { ...login, application_name: 'after' }
+      await orm.reopen()
+
+      expect(await orm.query('SHOW application_name')).toEqual([{ application_name: 'after' }])
+    })
+
+    test.runIf(name === 'Sequelize')('it reopens, and may be attached again, after db.close() alone', async () => {
+      const { orm, db, options } = await attached()
+
+      await db.close()
+      await orm.reopen()
+
+      expect(await orm.query(WHERE)).toEqual(ON_PRIMARY)
+      expect(await orm.attach(options)).toBe(db)
       await expectOnReplica(db, () => orm.query(WHERE))
     })
 

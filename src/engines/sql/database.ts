@@ -54,6 +54,7 @@ export async function whenStarted<D extends { start(): Promise<void>; close(): P
 export interface AdapterParts<T extends DatabaseTypes> {
   readonly core: Core<T>
   readonly bluebird: BluebirdWatch
+  readonly isClosed: boolean
   /** Makes another pool like `db.pool`. Its `end()` leaves the database open, and it emits no events of connections. */
   createPool(): T['pool']
   /** From now on, requests in flight keep their sessions across `close()`, because the ORM may reconnect for them. */
@@ -419,6 +420,7 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
     return {
       core: this.#database,
       bluebird: this.#bluebird,
+      isClosed: this.#closed !== undefined,
       createPool: () => this.#createSessionsPool(async () => {}),
       expectReopening: () => {
         this.#mayReopen = true

@@ -23,7 +23,7 @@ export class Attachment {
   readonly db: AttachedDatabase
   /** Whether the database has ever been open. */
   hasOpened = false
-  /** Whether the ORM has been closed since the last `attach()`. */
+  /** Whether the ORM has been closed, or has replaced its pool, since the last `attach()`. */
   mayAttachAgain = false
   readonly #engine: OrmEngine
   readonly #lifecycle: Lifecycle

@@ -3,7 +3,7 @@ import type { DriverOptions } from './orm-engine.js'
 import { cannotCarryOver } from './refusal.js'
 
 /** Tidemark tracks each server by its address, so these can change only when the ORM reconnects. */
-export const DESTINATION = ['host', 'port', 'socketPath', 'database']
+const DESTINATION = ['host', 'port', 'socketPath', 'database']
 /** The credentials of `pg` and `mysql2`, other than the password. */
 const CREDENTIALS = ['user', 'password2', 'password3', 'passwordSha1', 'authPlugins', 'authSwitchHandler']
 

@@ -5,9 +5,8 @@
 import { isDeepStrictEqual } from 'node:util'
 import { isObject } from '../../core/support/describe-value.js'
 import { ConfigurationError } from '../../core/support/errors.js'
-import { DESTINATION } from './current-login.js'
 import type { AttachedDatabase, AttachOptions } from './options.js'
-import type { OrmEngine, OrmSettings } from './orm-engine.js'
+import type { DriverOptions, OrmEngine, OrmSettings } from './orm-engine.js'
 
 export type ReadSettings = () => Promise<OrmSettings>
 
@@ -16,7 +15,6 @@ export class Lifecycle {
   readonly #engine: OrmEngine
   #settings: OrmSettings
   #options: AttachOptions
-  #isClosed = false
   /** A reopening whose settings have not been applied yet. A later one, or `close()`, replaces it. */
   #pending: { readonly read: ReadSettings; readonly isChanged: boolean; applying?: Promise<void> | undefined } | undefined
 
@@ -28,15 +26,19 @@ export class Lifecycle {
     this.#options = options
   }
 
+  /** The application may also have called `db.close()` itself. */
+  get #isClosed(): boolean {
+    return this.db.partsForAdapter().isClosed
+  }
+
   close(): Promise<void> {
-    this.#isClosed = true
     this.#pending = undefined
     return this.db.close()
   }
 
   /**
    * Some ORMs reopen synchronously, and `db` must work from then on, but reading their settings can take time. So the database
-   * starts at once with the earlier settings, and starts over if the servers or limits have changed. The ORM's own queries wait
+   * starts at once with the earlier settings, and starts over if they have changed. The ORM's own queries wait
    * for that. With `isChanged`, the earlier settings are not used.
    */
   reopen(read: ReadSettings, isChanged: boolean): void {
@@ -85,7 +87,6 @@ export class Lifecycle {
     this.#engine.reopen(this.db, settings, options)
     this.#settings = settings
     this.#options = options
-    this.#isClosed = false
   }
 }
 
@@ -94,6 +95,9 @@ function checked(options: AttachOptions): AttachOptions {
   throw new ConfigurationError('attach() takes an object of options, such as { replicas, secret, pool: { … } }')
 }
 
+/** Leaves out functions, and objects that may hold them, because an ORM makes those anew each time. */
 function summaryOf({ primary, replicas, limits }: OrmSettings): unknown {
-  return [limits, [primary, ...replicas].map(server => DESTINATION.map(name => server[name]))]
+  const comparable = (server: DriverOptions) =>
+    Object.entries(server).filter(([name, value]) => name === 'ssl' || !['function', 'object'].includes(typeof value))
+  return [limits, [primary, ...replicas].map(comparable)]
 }

@@ -70,6 +70,7 @@ function replacePools(sequelize: Sequelize, attachment: Attachment, engine: OrmE
     const ownPool = primaryPoolOf(manager)
     attachment.reopen(() => sequelizeSettings(sequelize, ownPool, engine), { isChanged: false }).catch(() => {})
     replace()
+    attachment.mayAttachAgain = true
   }
 }
 
