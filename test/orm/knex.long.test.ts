@@ -1,10 +1,14 @@
 import { once } from 'node:events'
+import { writeFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
+import { join } from 'node:path'
 import type { Knex } from 'knex'
+import pg from 'pg'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { type AttachOptions, attach } from '../../src/orm/knex/index.js'
+import { createWorkspace } from '../../src/testing/workspace.js'
 import { tcpProxy } from '../support/tcp-proxy.js'
-import { describeEachEngine, expectOnReplica, inSession, newId, REPLICA } from './servers.js'
+import { describeEachEngine, expectOnReplica, inSession, newId, REPLICA, WHERE } from './servers.js'
 
 const require = createRequire(import.meta.url)
 const ON_PRIMARY = [{ node: 'primary' }]
@@ -61,6 +65,28 @@ describeEachEngine('tidemark/knex', servers => {
       expect(await author.run(() => orm('notes').where({ id }))).toEqual([{ id }])
       await expect.poll(() => inSession(db, () => orm('notes').where({ id }))).toEqual([])
     })
+
+    if (isPostgres) {
+      test('a copy of db.pool.options finds its password in .pgpass', async () => {
+        const { password, ...connection } = servers.login()
+        const workspace = await createWorkspace()
+        const file = join(workspace.directory, 'pgpass')
+        writeFileSync(file, `*:*:*:*:${password}\n`, { mode: 0o600 })
+        vi.stubEnv('PGPASSFILE', file)
+        onTestFinished(async () => {
+          vi.unstubAllEnvs()
+          await workspace.remove()
+        })
+
+        const { db } = await attached({ connection })
+        const { options } = db.pool as pg.Pool
+        const ownClient = new pg.Client({ ...options, password: options.password })
+        onTestFinished(() => ownClient.end())
+        await ownClient.connect()
+
+        expect((await ownClient.query(WHERE)).rows).toEqual(ON_PRIMARY)
+      })
+    }
 
     test('a slow afterCreate sets up each server, also after a reset', async () => {
       const afterCreate = (connection: Connection, done: Done) => setTimeout(() => connection.query(sql.setZone, done), 100)

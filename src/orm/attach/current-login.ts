@@ -6,6 +6,7 @@ import { cannotCarryOver } from './refusal.js'
 const DESTINATION = ['host', 'port', 'socketPath', 'database']
 /** The credentials of `pg` and `mysql2`, other than the password. */
 const CREDENTIALS = ['user', 'password2', 'password3', 'passwordSha1', 'authPlugins', 'authSwitchHandler']
+const SECRETS = ['password', 'password1', ...CREDENTIALS.filter(name => name !== 'user')]
 
 /** The address of a replica that inherits the primary's login. */
 export interface OtherServer {
@@ -15,13 +16,19 @@ export interface OtherServer {
 
 /**
  * For an ORM that computes its options for each connection, which is how it renews IAM tokens. Returns the options with a
- * provider that computes the credentials again for each login. `source` names the ORM's setting in errors.
+ * provider that computes the credentials again for each login. `source` names the ORM's setting in errors, and
+ * `isSet` says whether the application uses that setting.
  */
 export async function withCurrentLogin(
   source: string,
+  isSet: boolean,
   compute: (server?: OtherServer) => Promise<DriverOptions>,
 ): Promise<DriverOptions> {
   const first = await compute()
+
+  // There is nothing to renew, and a password function would keep a copy of `db.pool.options` from reading `.pgpass`.
+  const hasSecret = SECRETS.some(name => first[name])
+  if (!isSet && !hasSecret) return first
 
   const computeAgain = async () => {
     const current = await compute()

@@ -14,6 +14,7 @@ export async function knexSettings(
 ): Promise<OrmSettings> {
   const { afterCreate, maxConnectionLifetimeMillis = 0 } = config.pool ?? {}
   const hasLifetime = Number.isFinite(maxConnectionLifetimeMillis) && maxConnectionLifetimeMillis > 0
+  const hasProvider = Boolean(client.connectionConfigProvider)
 
   const setUp = async (connection: Connection) => {
     if (client.searchPath) await client.setSchemaSearchPath?.(connection)
@@ -21,7 +22,7 @@ export async function knexSettings(
   }
 
   return {
-    primary: await withCurrentLogin('the connection function', () => currentOptions(client, engine)),
+    primary: await withCurrentLogin('the connection function', hasProvider, () => currentOptions(client, engine)),
     replicas: [],
     limits: {
       max: pool.max,

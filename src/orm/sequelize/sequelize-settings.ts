@@ -44,7 +44,7 @@ function driverOptionsOf(sequelize: Sequelize, own: ServerConfig, engine: OrmEng
     if (!('host' in options)) throw cannotCarryOver('a custom connectionManager.connect', 'Use the hook beforeConnect.')
     return engine.withoutUrl(options)
   }
-  return withCurrentLogin('the hook beforeConnect', compute)
+  return withCurrentLogin('the hook beforeConnect', sequelize.hasHook('beforeConnect'), compute)
 }
 
 /** A server that Sequelize does not know gets the primary's configuration with its own address. */
