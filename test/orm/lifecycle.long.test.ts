@@ -136,27 +136,31 @@ function testAdapters(servers: Servers): void {
       await expectOnReplica(db, () => orm.query(WHERE))
     })
 
-    test.runIf(isPostgres && name === 'Knex')('a reopening applies changed options of the driver', async () => {
-      let login = { ...servers.login(), application_name: 'before' }
-      const { orm } = await attached({ login: () => login })
+    if (isPostgres && name === 'Knex') {
+      test('a reopening applies changed options of the driver', async () => {
+        let login = { ...servers.login(), application_name: 'before' }
+        const { orm } = await attached({ login: () => login })
 
-      await orm.close()
-      login = { ...login, application_name: 'after' }
-      await orm.reopen()
+        await orm.close()
+        login = { ...login, application_name: 'after' }
+        await orm.reopen()
 
-      expect(await orm.query('SHOW application_name')).toEqual([{ application_name: 'after' }])
-    })
+        expect(await orm.query('SHOW application_name')).toEqual([{ application_name: 'after' }])
+      })
+    }
 
-    test.runIf(name === 'Sequelize')('it reopens, and may be attached again, after db.close() alone', async () => {
-      const { orm, db, options } = await attached()
+    if (name === 'Sequelize') {
+      test('it reopens, and may be attached again, after db.close() alone', async () => {
+        const { orm, db, options } = await attached()
 
-      await db.close()
-      await orm.reopen()
+        await db.close()
+        await orm.reopen()
 
-      expect(await orm.query(WHERE)).toEqual(ON_PRIMARY)
-      expect(await orm.attach(options)).toBe(db)
-      await expectOnReplica(db, () => orm.query(WHERE))
-    })
+        expect(await orm.query(WHERE)).toEqual(ON_PRIMARY)
+        expect(await orm.attach(options)).toBe(db)
+        await expectOnReplica(db, () => orm.query(WHERE))
+      })
+    }
 
     test('removed nodes and canaries outlast a reconnect, and attach() may be repeated after one', async () => {
       const { orm, db, options } = await attached()
@@ -174,20 +178,22 @@ function testAdapters(servers: Servers): void {
       await expect(orm.attach(options)).rejects.toThrow('already called')
     })
 
-    test.runIf(name === 'TypeORM')('calls of initialize() that overlap open the database once', async () => {
-      const { orm, db } = await attached()
-      await orm.close()
-      const { core: closed } = db.partsForAdapter()
+    if (name === 'TypeORM') {
+      test('calls of initialize() that overlap open the database once', async () => {
+        const { orm, db } = await attached()
+        await orm.close()
+        const { core: closed } = db.partsForAdapter()
 
-      // Requests that each find `isInitialized` false arrive while the first one waits for the servers.
-      const first = orm.reopen()
-      while (db.partsForAdapter().core === closed) await setImmediate()
-      const { core: opened } = db.partsForAdapter()
-      await Promise.all([first, orm.reopen(), orm.reopen()])
+        // Requests that each find `isInitialized` false arrive while the first one waits for the servers.
+        const first = orm.reopen()
+        while (db.partsForAdapter().core === closed) await setImmediate()
+        const { core: opened } = db.partsForAdapter()
+        await Promise.all([first, orm.reopen(), orm.reopen()])
 
-      expect(db.partsForAdapter().core === opened).toBe(true)
-      await expectOnReplica(db, () => orm.query(WHERE))
-    })
+        expect(db.partsForAdapter().core === opened).toBe(true)
+        await expectOnReplica(db, () => orm.query(WHERE))
+      })
+    }
 
     test("each login uses the ORM's current user and secret, on each server", async () => {
       let login = loginOf('ada')
@@ -206,27 +212,29 @@ function testAdapters(servers: Servers): void {
       await expect.poll(() => db.partsForAdapter().core.nodes.filter(({ node }) => node.limitation)).toHaveLength(0)
     })
 
-    test.runIf(isPostgres).for(['PGPASSWORD', 'PGPASSFILE'])('without a password of the ORM, %s applies', async variable => {
-      const { password, ...others } = servers.login()
-      const workspace = await createWorkspace()
-      const file = join(workspace.directory, 'pgpass')
-      writeFileSync(file, `*:*:*:*:${password}\n`, { mode: 0o600 })
-      vi.stubEnv(variable, variable === 'PGPASSWORD' ? password : file)
-      onTestFinished(async () => {
-        vi.unstubAllEnvs()
-        await workspace.remove()
+    if (isPostgres) {
+      test.for(['PGPASSWORD', 'PGPASSFILE'])('without a password of the ORM, %s applies', async variable => {
+        const { password, ...others } = servers.login()
+        const workspace = await createWorkspace()
+        const file = join(workspace.directory, 'pgpass')
+        writeFileSync(file, `*:*:*:*:${password}\n`, { mode: 0o600 })
+        vi.stubEnv(variable, variable === 'PGPASSWORD' ? password : file)
+        onTestFinished(async () => {
+          vi.unstubAllEnvs()
+          await workspace.remove()
+        })
+
+        const { db } = await attached({ login: () => others as Login })
+        expect(db.status()).toMatchObject([{ usable: true }, { usable: true }])
+        if (variable !== 'PGPASSWORD') return
+
+        const { options } = db.pool as pg.Pool
+        const ownClient = new pg.Client({ ...options, password: options.password })
+        onTestFinished(() => ownClient.end())
+        await ownClient.connect()
+        expect((await ownClient.query(WHERE)).rows).toEqual(ON_PRIMARY)
       })
-
-      const { db } = await attached({ login: () => others as Login })
-      expect(db.status()).toMatchObject([{ usable: true }, { usable: true }])
-      if (variable !== 'PGPASSWORD') return
-
-      const { options } = db.pool as pg.Pool
-      const ownClient = new pg.Client({ ...options, password: options.password })
-      onTestFinished(() => ownClient.end())
-      await ownClient.connect()
-      expect((await ownClient.query(WHERE)).rows).toEqual(ON_PRIMARY)
-    })
+    }
 
     test.for(['always', 'once'])('a hook that wraps query %s has one wrapper after resets', async how => {
       const wrapped = new WeakSet<object>()
