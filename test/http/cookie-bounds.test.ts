@@ -194,6 +194,25 @@ describe('an ordinary visitor', () => {
     expect(site.history).toMatchObject({ uncertain: false, writes: at(site.lsn) })
   })
 
+  test("is no burst because another host's clock is behind", () => {
+    const site = new Site(2)
+    for (let i = 0; i < 20; i++) {
+      site.now += i % 2 === 0 ? 2_000 : -2_000
+      site.visit('write')
+      expect(site.history).toMatchObject({ uncertain: false, writes: at(site.lsn) })
+    }
+  })
+
+  test('with monotonic reads and a WebSocket is no burst after a page of many requests', () => {
+    const site = new Site()
+    for (const work of ['write', 'socket'] as const) site.visit(work)
+    const replies = Array.from({ length: 12 }, () => site.serve('monotonic-read'))
+    for (const reply of replies) site.receive(reply)
+
+    expect(site.tokenCookies).toHaveLength(1)
+    expect(site.history).toMatchObject({ uncertain: true, reads: at(site.lsn) })
+  })
+
   test('has none of our cookies after logging out', () => {
     const site = new Site()
     for (const work of ['write', 'read', 'log-out'] as const) site.visit(work)
@@ -307,6 +326,16 @@ describe('a burst', () => {
       site.now += 4_000
       site.burst(20, 'read')
     }
+    expect(site.history).toMatchObject({ uncertain: false, writes: at(site.lsn) })
+  })
+
+  test('that leaves more cookies than a response can remove does not hide the position of the next write', () => {
+    const site = new Site(3)
+    const replies = Array.from({ length: 20 }, () => site.serve('write'))
+    for (const reply of replies) site.receive(reply)
+    site.now += 20_000
+    for (const work of ['read', 'write'] as const) site.visit(work)
+
     expect(site.history).toMatchObject({ uncertain: false, writes: at(site.lsn) })
   })
 

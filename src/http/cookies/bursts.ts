@@ -12,13 +12,19 @@
  * inherits that time (`late-writes.ts`), also in 0.5.0. It names the timelines too, so a failover reports a possible loss.
  *
  * **Monotonic reads** each bring a token, and an ordinary page sends more than four. So the process remembers their tokens,
- * and a response removes the earlier ones that it includes, although its request has not brought them.
+ * and a response removes the earlier ones that it includes, although its request has not brought them. It includes an
+ * uncertain one only if it announces late writes for another period, which is what makes the shared token sound.
+ *
+ * **Which tokens are concurrent.** Those whose requests began after that of the cookie `last`. But another host may have
+ * stamped `last`, with a clock that is behind. So the database's log serves as a second clock: a token is not concurrent if
+ * the browser already has a later position than the one that this token added. Requests that were made with the same
+ * cookies never excuse each other, because what one adds is beyond what all have brought.
  *
  * No guarantee depends on recognising the browser. Two browsers that look alike read `latest` for a few seconds, and the
  * cookies of a browser that is not recognised expire (`expired-cookies.ts`).
  */
 import { hash } from 'node:crypto'
-import type { Position } from '../../core/position/position.js'
+import { MAX_OFFSET, Position } from '../../core/position/position.js'
 import type { Session } from '../../core/session/session.js'
 import { RecentMap } from '../../core/support/recent-map.js'
 import { allWrites } from '../../core/token/history.js'
@@ -56,17 +62,27 @@ interface Received {
   /** When the request of the last response began. */
   readonly until: number
   readonly tokens: readonly string[]
+  readonly lastingTokens: readonly string[]
+}
+
+interface Issued extends Issue {
+  /** The positions of the token's writes that are beyond those that its request has brought. */
+  readonly added: Position
+  isReplaced: boolean
 }
 
 export class Bursts {
   /** For each browser, the last responses that got a token of their own, newest first. */
-  readonly #issued = new RecentMap<string, readonly (Issue & { isReplaced: boolean })[]>(MAX_BROWSERS)
+  readonly #issued = new RecentMap<string, readonly Issued[]>(MAX_BROWSERS)
 
   /** Decides whether a response may add its token cookie, and counts it if so. */
   admit(browser: string, issue: Issue, received: Received): Admission {
     const expiredAt = issue.beganAt - TOKEN_COOKIE_SECONDS * 1_000
     const issued = this.#issued.get(browser)?.filter(({ beganAt }) => beganAt > expiredAt) ?? []
-    const concurrent = issued.filter(({ beganAt, token }) => beganAt > received.until && !received.tokens.includes(token))
+    const brought = exactWritesOf([...received.tokens, ...received.lastingTokens])
+    const concurrent = issued.filter(
+      ({ beganAt, token, added }) => beganAt > received.until && !received.tokens.includes(token) && !isBeyond(brought, added),
+    )
 
     const remaining = concurrent.filter(each => !each.isReplaced)
     const replaced = remaining.filter(each => issue.isRead && each.isRead && includes(issue.token, each.token))
@@ -74,8 +90,11 @@ export class Bursts {
     if (!hasRoom) return { isAdmitted: false, replaces: [] }
 
     for (const each of replaced) each.isReplaced = true
+    const added = exactWritesOf([issue.token]).entries.filter(({ lineage, offset }) => offset > (brought.offsetIn(lineage) ?? 0n))
     // Tokens that this request has received still count for the requests that were queued before it.
-    const newestFirst = [{ ...issue, isReplaced: false }, ...issued].sort((a, b) => b.beganAt - a.beganAt)
+    const newestFirst = [{ ...issue, added: Position.of(added), isReplaced: false }, ...issued].sort(
+      (a, b) => b.beganAt - a.beganAt,
+    )
     this.#issued.set(browser, newestFirst.slice(0, MAX_CONCURRENT_READS))
     return { isAdmitted: true, replaces: replaced.map(({ token }) => token).filter(token => token !== issue.token) }
   }
@@ -83,7 +102,28 @@ export class Bursts {
 
 function includes(token: string, earlier: string): boolean {
   const [stays, old] = [readToken(token)!, readToken(earlier)!]
-  return sameAudience(old, stays) && isIncluded(old, stays)
+  const coversDoubt = (stays.history.lateUntil ?? 0) >= Math.max(stays.issuedAt + PERIOD_MS, old.history.lateUntil ?? 0)
+  const history = coversDoubt ? { ...old.history, uncertain: false } : old.history
+  return sameAudience(old, stays) && isIncluded({ ...old, history }, stays)
+}
+
+function writesOf(token: string): Position {
+  const content = readToken(token)
+  return content === undefined ? Position.zero : allWrites(content.history)
+}
+
+/** Whether the token has a write whose position is not known, like the shared token and those that inherit from it. */
+export function hasPlaceholder(token: string): boolean {
+  return writesOf(token).entries.some(({ offset }) => offset === MAX_OFFSET)
+}
+
+function exactWritesOf(tokens: readonly string[]): Position {
+  const exact = tokens.map(token => Position.of(writesOf(token).entries.filter(({ offset }) => offset !== MAX_OFFSET)))
+  return exact.reduce((all, each) => all.join(each), Position.zero)
+}
+
+function isBeyond(position: Position, { entries }: Position): boolean {
+  return entries.some(({ lineage, offset }) => offset < (position.offsetIn(lineage) ?? 0n))
 }
 
 const ofDatabases = new WeakMap<object, Bursts>()

@@ -3,7 +3,7 @@ import type { Session } from '../../core/session/session.js'
 import { readToken, tokenName } from '../protocol/carrier.js'
 import type { HeaderReader, Line } from '../protocol/headers.js'
 import { tokensEndedBy, tokensReplacedBy } from '../protocol/replaced-tokens.js'
-import { type Admission, type Bursts, browserOf, sharedToken } from './bursts.js'
+import { type Admission, type Bursts, browserOf, hasPlaceholder, sharedToken } from './bursts.js'
 import type { Cookie, TokenCookies } from './cookies.js'
 import { allowForExpiredCookies, type BrowserState } from './expired-cookies.js'
 import { fallbackCookie, isSignedFor, type LastingCookies, lastCookie, lateCookie, regionCookie } from './lasting-cookies.js'
@@ -50,7 +50,7 @@ export class CookieExchange {
   /** Gives `token` to the browser, and removes the tokens that it replaces. A burst drops an optional token. */
   issue(token: string, { kind, lateWritesMs }: IssueOptions): readonly Line[] {
     const { session, received, cookies, overTls } = this.#context
-    const replaced = tokensReplacedBy(session, token, received.cookies).map(tokenName)
+    const replaced = placeholdersFirst(tokensReplacedBy(session, token, received.cookies)).map(tokenName)
     if (this.#gainsNothing(token, replaced)) return []
 
     this.#admission ??= this.#admit(token, kind)
@@ -112,7 +112,8 @@ export class CookieExchange {
     if (browser === undefined) return { isAdmitted: true, replaces: [] }
 
     const issue = { beganAt: this.#browser.now, token, isRead: kind === 'read' }
-    return bursts.admit(browser, issue, { until: received.lasting.time, tokens: received.cookies })
+    const { lasting, cookies: tokens } = received
+    return bursts.admit(browser, issue, { until: lasting.time, tokens, lastingTokens: lasting.tokens })
   }
 
   #keep(lasting: readonly Cookie[]): readonly Line[] {
@@ -124,4 +125,9 @@ export class CookieExchange {
     const { cookies, overTls } = this.#context
     return [...new Set(names)].slice(0, MAX_REMOVALS).map(name => ['Set-Cookie', cookies.remove(name, overTls)])
   }
+}
+
+/** A response may not remove all tokens. A placeholder that stayed would hide the exact position of the user's next write. */
+function placeholdersFirst(tokens: readonly string[]): readonly string[] {
+  return tokens.length < 2 ? tokens : [...new Set([...tokens.filter(hasPlaceholder), ...tokens])]
 }

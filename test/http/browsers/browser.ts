@@ -3,9 +3,7 @@ import assert from 'node:assert/strict'
 import { Cookie, CookieJar } from 'tough-cookie'
 import { vi } from 'vitest'
 import type { Outcome } from '../../../src/core/events/outcome.js'
-import { MAX_OFFSET, type Position } from '../../../src/core/position/position.js'
 import { TidemarkError } from '../../../src/core/support/errors.js'
-import { readLayout } from '../../../src/core/token/layout.js'
 import type { SimulatedSession } from '../../../src/engines/simulated/index.js'
 import { LATE_WRITES_MS, MINUTE, type Request, type Site, SOCKET_WRITES_MS } from './site.js'
 
@@ -38,9 +36,7 @@ export class Browser {
   announcedUntil = Number.NEGATIVE_INFINITY
   /** When the last cookie arrived. */
   changedAt = Number.NEGATIVE_INFINITY
-  /** The next read may need the primary's position once: the user is new here, or a write's position is not known. */
-  mayAskPrimary: boolean
-  /** After a new timeline, a write or read without an exact position counts as possibly lost (docs/limits.md). */
+  /** A burst keeps no exact positions, so a new timeline makes its writes count as possibly lost (docs/limits.md). */
   mayReportLoss = false
   /** Why the last failed statement has failed. */
   lastError = ''
@@ -54,7 +50,6 @@ export class Browser {
   constructor(site: Site) {
     this.#site = site
     this.user = site.login === 'none' ? undefined : 'ann'
-    this.mayAskPrimary = this.user !== undefined
     this.#jar.setCookieSync(`login=${site.uniqueName()}`, URL)
   }
 
@@ -147,11 +142,6 @@ export class Browser {
     finish()
   }
 
-  noteBurst(): void {
-    this.mayAskPrimary = true
-    this.announce(0)
-  }
-
   announce(ms: number): void {
     this.announcedUntil = Math.max(this.announcedUntil, this.#site.now + ms + ANNOUNCEMENT_MARGIN_MS)
   }
@@ -197,10 +187,8 @@ export class Browser {
     const { now } = this.#site
     vi.setSystemTime(now)
     for (const line of setCookies) {
-      const cookie = Cookie.parse(line)!
-      if (cookie.maxAge === MINUTE / 1_000) this.#notePlaceholders(cookie.value)
-
       // tough-cookie counts Max-Age from a cookie's last use, and browsers from its arrival.
+      const cookie = Cookie.parse(line)!
       cookie.expires = new Date(now + Number(cookie.maxAge) * 1_000)
       cookie.maxAge = null
       this.#jar.setCookieSync(cookie, URL)
@@ -208,26 +196,11 @@ export class Browser {
     }
   }
 
-  /** A burst, and a monotonic read during an outage, leave a token that names only a timeline. */
-  #notePlaceholders(token: string): void {
-    const { hasGtids, processCount } = this.#site
-    const { writes, reads } = readLayout(Buffer.from(token, 'base64url')).history
-
-    // With GTIDs, each restart of the primary begins a timeline.
-    this.mayReportLoss ||= hasGtids && (hasPlaceholder(writes) || hasPlaceholder(reads))
-    // Requests in quick succession can count as a burst if the hosts' clocks differ by more than the time between them.
-    if (processCount > 1 && hasPlaceholder(writes)) this.noteBurst()
-  }
-
   /** Messages overtake each other. */
   #travel(): Promise<void> {
     const { random } = this.#site
     return this.#site.sleep(random.between(5, random.chance(0.1) ? 500 : 100))
   }
-}
-
-function hasPlaceholder({ entries }: Position): boolean {
-  return entries.some(({ offset }) => offset === MAX_OFFSET)
 }
 
 function headersOf(apply: (headers: Headers) => void): readonly string[] {

@@ -14,12 +14,15 @@ export class Story {
   /** The steps so far, for the report of a failure. */
   readonly log: string[] = []
   readonly #site: Site
+  /** The next read may need the primary's position once: the user is new here, or a write's position is not known. */
+  #mayAskPrimary: boolean
   /** Whether several tokens may wait to be merged into one. */
   #mayMerge = false
 
   constructor(site: Site) {
     this.#site = site
     this.browser = new Browser(site)
+    this.#mayAskPrimary = site.login !== 'none'
   }
 
   async run(): Promise<void> {
@@ -57,7 +60,14 @@ export class Story {
     await Promise.all([lag, ...Array.from({ length: size }, () => this.browser.post())])
 
     this.#mayMerge = true
-    if (size > MAX_CONCURRENT_WRITES) this.browser.noteBurst()
+    if (size > MAX_CONCURRENT_WRITES) this.#noteBurst()
+  }
+
+  #noteBurst(): void {
+    this.#mayAskPrimary = true
+    this.browser.announce(0)
+    // With GTIDs, each restart of the primary begins a timeline.
+    this.browser.mayReportLoss = this.#site.hasGtids
   }
 
   /** One tab's early write is answered after another tab's later one. */
@@ -89,7 +99,7 @@ export class Story {
   /** A concurrent response knows nothing of the announcement. */
   async #whileAnnouncing(announcing: Promise<void>): Promise<void> {
     await Promise.all([announcing, this.#site.random.chance(0.6) && this.browser.post()])
-    this.browser.mayAskPrimary = true
+    this.#mayAskPrimary = true
   }
 
   async #message(): Promise<void> {
@@ -117,13 +127,13 @@ export class Story {
     if (this.#site.random.chance(0.5)) await this.browser.logOut()
 
     this.browser.user = this.browser.user === 'ann' ? 'bob' : 'ann'
-    this.browser.mayAskPrimary = true
+    this.#mayAskPrimary = true
   }
 
   async #leaveAfterWrite(): Promise<void> {
     await this.#site.catchUp()
     await this.browser.loadPage()
-    if (this.#site.now > this.browser.announcedUntil + 5_000) this.browser.mayAskPrimary = false
+    if (this.#site.now > this.browser.announcedUntil + 5_000) this.#mayAskPrimary = false
 
     await this.#form()
     await this.#pause()
@@ -136,7 +146,7 @@ export class Story {
     const isMonotonic = site.guarantee === 'monotonic-reads'
     const hasCaughtUp = site.random.chance(0.7)
     if (hasCaughtUp) await site.catchUp()
-    let mustServe = hasCaughtUp && !this.browser.mayAskPrimary && site.now > this.browser.announcedUntil
+    let mustServe = hasCaughtUp && !this.#mayAskPrimary && site.now > this.browser.announcedUntil
 
     site.stopPrimary()
     for (const waitMs of [1_000, site.random.pick([10_000, 2 * MINUTE])]) {
@@ -151,7 +161,7 @@ export class Story {
 
       // Without a primary, a standby names no timeline, so the position of a monotonic read is not known.
       mustServe &&= !isMonotonic
-      this.browser.mayAskPrimary ||= isMonotonic
+      this.#mayAskPrimary ||= isMonotonic
     }
 
     await site.startPrimary()
@@ -166,8 +176,8 @@ export class Story {
     await site.catchUp()
     if (site.now <= this.browser.announcedUntil) return
 
-    if (this.browser.mayAskPrimary || this.#mayMerge) await this.browser.loadPage()
-    this.browser.mayAskPrimary = this.#mayMerge = this.browser.mayReportLoss = false
+    if (this.#mayAskPrimary || this.#mayMerge) await this.browser.loadPage()
+    this.#mayAskPrimary = this.#mayMerge = this.browser.mayReportLoss = false
 
     for (const waitMs of [1_000, site.random.pick(PAUSES_MS)]) {
       await site.writeInBackground()
