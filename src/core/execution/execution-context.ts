@@ -17,6 +17,7 @@ import type { TokenlessGuarantee } from '../token/history.js'
 import type { Engine, EngineNode, Lease, NodeSpec } from './engine.js'
 import type { LostWrites } from './errors.js'
 import type { Judge } from './judge.js'
+import type { RetryRule } from './replica-errors.js'
 
 /**
  * Says for whom a statement runs, and so where it may run:
@@ -39,7 +40,7 @@ export function needsOf(scope: Scope, read?: ReadFacts): ReadNeeds {
 }
 
 export interface ExecutionContext<L extends Lease, N extends EngineNode<L>> extends AdmissionOptions {
-  readonly engine: Pick<Engine<NodeSpec, N>, 'rerouteReasonOf' | 'isRetryable' | 'isLoginRefused' | 'readLog'>
+  readonly engine: Pick<Engine<NodeSpec, N>, 'rerouteReasonOf' | 'isLoginRefused' | 'readLog'> & RetryRule
   readonly cluster: Cluster
   readonly router: Router
   readonly monitor: Monitor

@@ -20,8 +20,13 @@ import type { Engine } from './engine.js'
 const LOG_EVERY_MS = 60_000
 const MAX_LOGGED = 100
 
+/** `Engine.isRetryable` is missing from the published types, so they cannot pick it by name. */
+export interface RetryRule {
+  isRetryable?(error: unknown): boolean
+}
+
 export interface ReplicaErrorsContext {
-  readonly engine: Pick<Engine, 'rerouteReasonOf' | 'isRetryable'>
+  readonly engine: Pick<Engine, 'rerouteReasonOf'> & RetryRule
   readonly cluster: { readonly name: string }
   readonly clock: Clock
   warn(message: string): void

@@ -12,7 +12,7 @@ import type { LatestFences } from '../latest/latest-fences.js'
 import { type Fence, NO_FENCE } from '../routing/fence.js'
 import type { CacheEntry, Ladder } from '../routing/ladder.js'
 import { primary } from '../routing/primary.js'
-import type { ReadRequest } from '../routing/walk.js'
+import type { ReadRequest, RequestOrder } from '../routing/walk.js'
 import type { Bookmark } from '../session/bookmark.js'
 import type { ReadNeeds } from '../session/request-needs.js'
 import type { Session } from '../session/session.js'
@@ -78,7 +78,7 @@ export function requestFor(
   context: Ladders,
   bookmark: Bookmark | undefined,
   cached: CacheEntry | undefined,
-  order: ReadRequest['order'],
+  order: RequestOrder | undefined,
 ): ReadRequest {
   const { session, options, needs } = read
   const isBlockedByFloor = fence.floor === 'blocks'

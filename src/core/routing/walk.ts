@@ -17,6 +17,10 @@ export interface Requester {
   staysUntil: number
 }
 
+export interface RequestOrder {
+  allows(node: Node): boolean
+}
+
 /** A read as the router sees it. */
 export interface ReadRequest {
   readonly fence: Fence
@@ -35,7 +39,7 @@ export interface ReadRequest {
   /** @internal */
   readonly requester?: Requester | undefined
   /** @internal Says which servers are known to have all that the read's HTTP request has seen (`read/request-order.ts`). */
-  readonly order?: { allows(node: Node): boolean } | undefined
+  readonly order?: RequestOrder | undefined
   /** @internal The application may pause the read between its rows. */
   readonly isStream?: boolean | undefined
   /** @internal Set if the read is timed. */
