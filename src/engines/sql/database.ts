@@ -382,7 +382,7 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
    * ```
    */
   close(): Promise<void> {
-    this.#closed ??= this.#shutDown()
+    this.#closed ??= this.shutDown()
     return this.#closed
   }
 
@@ -473,7 +473,7 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
     this.#canaries.reopen(this.#canaryHost())
   }
 
-  async #shutDown(): Promise<void> {
+  protected async shutDown(): Promise<void> {
     // `reassemble` may replace these while they close.
     const [database, opening, { isRemoteRegion }] = [this.#database, this.#opening, this.#dialect]
 

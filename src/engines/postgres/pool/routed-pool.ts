@@ -146,8 +146,14 @@ function combinedFields(nodes: RoutedPoolOptions['nodes'], requests: PoolRequest
 /**
  * Makes `pool()` emit the events of a node's pool. Do not call it for a session's pool: the node's pool would keep
  * that pool in memory after the session.
+ *
+ * @internal
  */
-export function forwardEvents(node: PostgresNode, pool: () => RoutedPool, executor: () => Executor): void {
+export function forwardEvents(
+  node: PostgresNode,
+  pool: () => RoutedPool,
+  executor: () => Pick<Executor, 'cluster' | 'failover'>,
+): void {
   if (!node.owned) return
   const passOn = (client: pg.PoolClient) => whileSetUp(client, emitConnect(pool(), lentClient(client)))
   node.pool.on('connect', ownListener(passOn, pool))
