@@ -10,7 +10,7 @@ import { readYourWrites } from '../../src/http/express.js'
 import * as onFastify from '../../src/http/fastify.js'
 import * as onHono from '../../src/http/hono.js'
 import { TOKEN_HEADER } from '../../src/http/index.js'
-import { memoryTokenStore, notReady, replica } from '../../src/index.js'
+import { memoryTokenStore, NotReadyError, notReady, replica } from '../../src/index.js'
 import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.js'
 import { chromiumMissing, launch } from '../dashboard/kit.js'
 import { configOf, NEVER_STUCK, openDatabase, warm } from '../support/database.js'
@@ -158,7 +158,7 @@ test('a ladder without the primary fails no request', async () => {
   expect(await read('GET', BEARER)).toMatchObject({ found: true, reason: 'no-token' })
 })
 
-test('reads behind a WebSocket or an expired cookie have their own reasons, even if the ladder omits the primary', async () => {
+test('the precautions for a WebSocket and an expired cookie use the primary, even if the ladder omits it', async () => {
   const { db, read } = await lagging({ ladder: [replica(), notReady()], pollTimeoutMs: 20_000 })
   const cookiesOf = (response: Headers) => response.getSetCookie().map(line => line.split(';')[0])
 
@@ -168,7 +168,15 @@ test('reads behind a WebSocket or an expired cookie have their own reasons, even
 
   const write = () => db.pool.query('insert into rule_notes values (-1)').then(() => new Response())
   const [, ...lasting] = cookiesOf((await tokenExchange(db)(new Headers()).handle(write)).headers)
-  expect(await read('GET', { cookie: lasting.join('; ') })).toMatchObject({ found: true, reason: 'no-token' })
+  const afterExpiry = () => read('GET', { cookie: lasting.join('; ') })
+  // A write that is known to be missing is no precaution, so the application's ladder decides.
+  await expect(afterExpiry()).rejects.toThrow(NotReadyError)
+
+  await cluster.resume('replica-1')
+  await cluster.caughtUp()
+  await cluster.pause('replica-1')
+  await cluster.query('primary', 'insert into rule_notes values (-2)')
+  await expect.poll(afterExpiry).toMatchObject({ found: true, node: 'primary' })
 })
 
 test('a dry run names a precaution only where it keeps the read from a replica', async () => {
