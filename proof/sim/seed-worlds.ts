@@ -48,7 +48,7 @@ export function oneCluster(seed: number, ops: number): SeedWorld {
   return seedWorld(drawOneCluster(seed, ops), playSchedule, false)
 }
 
-function drawOneCluster(seed: number, ops: number): Schedule {
+export function drawOneCluster(seed: number, ops: number): Schedule {
   return drawRequestPages(drawStoreCuts(drawOverload(drawSchedule(seed, ops))))
 }
 

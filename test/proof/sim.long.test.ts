@@ -5,7 +5,6 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { drawSchedule } from '../../proof/sim/draw-schedule.js'
-import { drawStoreCuts } from '../../proof/sim/draw-store-cuts.js'
 import { EXPECTED, neverHappened } from '../../proof/sim/expected-coverage.js'
 import { isInFocus } from '../../proof/sim/focus.js'
 import { MUTANTS } from '../../proof/sim/mutants/index.js'
@@ -13,7 +12,7 @@ import { MutatedTree, patched } from '../../proof/sim/mutants/mutated-tree.js'
 import { parseSimOptions } from '../../proof/sim/options.js'
 import { playSchedule } from '../../proof/sim/play-schedule.js'
 import { Tally } from '../../proof/sim/seed-report.js'
-import { severalRegions, withCommitWait, withSteps, worldsToPlay } from '../../proof/sim/seed-worlds.js'
+import { drawOneCluster, severalRegions, withCommitWait, withSteps, worldsToPlay } from '../../proof/sim/seed-worlds.js'
 import { UsageError } from '../../src/cli/errors.js'
 import { compiledTree } from '../support/compiled-tree.js'
 
@@ -155,7 +154,7 @@ describe('mutants', () => {
   })
 
   test('what a mutant needs is drawn often enough by itself', () => {
-    const schedules = Array.from({ length: 500 }, (_, seed) => drawStoreCuts(drawSchedule(seed, OPS)))
+    const schedules = Array.from({ length: 500 }, (_, seed) => drawOneCluster(seed, OPS))
     for (const { name, focus } of MUTANTS) {
       if (focus !== undefined)
         expect(
