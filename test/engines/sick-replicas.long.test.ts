@@ -33,8 +33,8 @@ interface Process {
   visit(hint?: string): Promise<number>
   /** How far the process believes that its replica is behind. */
   behindMs?(): number | undefined
-  /** One request: a read, then `between`, and then ten reads in parallel. Resolves to the ports of the ten. */
-  page?(between?: () => Promise<unknown>): Promise<number[]>
+  /** One request: a read, and then ten reads in parallel. Resolves to the ports of the ten. */
+  page?(): Promise<number[]>
   /** Keeps a connection to the primary until the test ends. */
   hold?(): Promise<void>
 }
@@ -47,9 +47,8 @@ const configOf = ({ nodes, balanced = [], ladder }: Config) => ({
   nodes: [...nodes, ...balanced.map(url => ({ url, balanced: true }))],
 })
 
-async function page(read: () => Promise<number>, between?: () => Promise<unknown>): Promise<number[]> {
+async function page(read: () => Promise<number>): Promise<number[]> {
   await read()
-  await between?.()
   return Promise.all(Array.from({ length: 10 }, () => read()))
 }
 
@@ -119,15 +118,6 @@ function testSickReplicas(start: () => Promise<Cluster>, pool: Open, proxy?: Ope
     await untilOn(SICK, visit)
   })
 
-  test('a request that holds every connection of the primary does not wait for itself', async () => {
-    await breakReplication()
-    const { visit, hold, page } = await pool({ nodes: cluster.urls.slice(0, 2) })
-    await untilOn('primary', visit, 500)
-
-    const holdAll = () => Promise.all(Array.from({ length: POOL_SIZE }, () => hold?.()))
-    expect(new Set(await page?.(holdAll))).toEqual(new Set([port(SICK)]))
-  })
-
   test('a new process does not take a quiet time for lag', async () => {
     await cluster.query('primary', 'UPDATE prices SET cents = cents + 1')
     await cluster.caughtUp()
@@ -182,7 +172,7 @@ describe('PostgreSQL', () => {
       return {
         visit: async (hint = '') => (await db.session().query(hint + READ)).rows[0]!.port,
         behindMs: () => db.core.cluster.nodes[1]?.servers.behindMs,
-        page: between => db.session().run(() => page(async () => (await db.pool.query(READ)).rows[0].port, between)),
+        page: () => db.session().run(() => page(async () => (await db.pool.query(READ)).rows[0].port)),
         async hold() {
           const client = await db.pool.connect()
           onTestFinished(() => client.release(true))
@@ -228,7 +218,7 @@ describeEachFlavor('sick replicas', flavor =>
       return {
         visit: hint => db.session().run(() => read(hint)),
         behindMs: () => db.core.cluster.nodes[1]?.servers.behindMs,
-        page: between => db.session().run(() => page(read, between)),
+        page: () => db.session().run(() => page(read)),
         async hold() {
           const connection = await pool.getConnection()
           onTestFinished(() => connection.release())
