@@ -108,7 +108,7 @@ const secondDevice: Story = {
     return phone.get(`/photos/${id}`)
   },
   right: expect.objectContaining({ caption: 'Low tide' }),
-  control: ['db.currentSession?.identify(request.user)', ''],
+  control: ['await db.currentSession?.identify(request.user)', ''],
   wrong: {},
 }
 
