@@ -28,8 +28,8 @@ const KEEP_HINTED_STATE: readonly Cell['path'][] = ['client', 'transaction', 'cu
  * On a busy machine, a replica could count as stuck before a story ends. And a read that does not wait for the catalog counts as
  * a write, which would put the primary's position into the token.
  */
-const patient = (kind: ApplicationKind) => ({
-  waitForCatalog: true,
+const patientOn = (servers: Servers) => (kind: ApplicationKind) => ({
+  ...(servers.engine === 'postgres' && { waitForCatalog: true }),
   ...(kind !== 'proxy' && { ladder: [fastest({ maxLagMs: HOUR_MS })] }),
 })
 
@@ -89,7 +89,7 @@ describeRule('a request never goes back in time', SERVERS, servers => {
   }
 
   test("from the primary to a replica that has caught up with its user's write", async () => {
-    await using table = await Table.open(servers, { except: onlySessions, options: patient })
+    await using table = await Table.open(servers, { except: onlySessions, options: patientOn(servers) })
     resumeAfterTest()
 
     await table.each(async (cell, together) => {
@@ -167,7 +167,7 @@ describeRule('a request never goes back in time', SERVERS, servers => {
   }
 
   test('unless the primary is down, so that the read would fail', async () => {
-    await using table = await Table.open(servers, { except: onlySessions, options: patient })
+    await using table = await Table.open(servers, { except: onlySessions, options: patientOn(servers) })
 
     await table.each(async (cell, together) => {
       await afterReadOnPrimary(cell, together, async (caller, read) => {
