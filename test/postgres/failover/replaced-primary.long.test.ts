@@ -76,6 +76,8 @@ test('a frozen primary is replaced: reads move on, everything else says that its
   const answers = Object.entries(reads).map(async ([name, read]) => [name, (await settled(read, name)).rows])
   const errors = Object.entries(others).map(async ([name, work]) => [name, await settled(failure(work), name)])
   await cluster.promote('replica-1')
+  // If replica-2 showed the new timeline first, Tidemark would leave the old primary before it knows a successor.
+  await until(() => db.status().some(({ node, role }) => node === 'replica-1' && role === 'primary'), 'the promotion is seen')
   await cluster.resumeReceiver('replica-2')
 
   const served = Object.fromEntries(await Promise.all(answers))
