@@ -122,7 +122,7 @@ describeEachFlavor('the commands', flavor => {
     test('status warns of a gap', async () => {
       const uuid = 'aaaaaaaa-aaaa-aaaa-aaaa-aaaaaaaaaaaa'
       await cluster.query('replica-1', `SET GLOBAL gtid_purged = '+${uuid}:1-3:5'`)
-      expect(await found()).toContain(`has a gap in its GTIDs: it lacks ${uuid}:4, and has number 5`)
+      expect(await found()).toContain(`has a gap in its GTIDs: it lacks ${uuid}:4, but has number 5`)
     })
   }
 })
