@@ -51,11 +51,11 @@ test('a frozen primary is replaced: reads move on, everything else says that its
   for (const client of [idle!, busy!, committing!]) await client.query(SAVE, ['in a transaction'])
   const cursor = reading!.query(new Cursor('SELECT * FROM generate_series(1, 1000)'))
   expect(await cursor.read(1)).toHaveLength(1)
-  await db.pool.query(COUNT, ['known from now on'])
-  await warmUp(10)
   // With more of the log than the promoted server, replica-2 could not follow it, and the takeover would need three polls.
   await cluster.pauseReceiver('replica-2')
   await cluster.caughtUp('replica-1')
+  await db.pool.query(COUNT, ['known from now on'])
+  await warmUp(10)
 
   await cluster.freeze('primary')
   const author = db.session()
