@@ -3,14 +3,14 @@ import type { SourceMutant } from './mutant.js'
 import { PLANNER_MUTANTS } from './planner.js'
 import { PROXY_MUTANTS } from './proxy.js'
 import { REQUEST_MUTANTS } from './requests.js'
-import { SICK_REPLICA_MUTANTS } from './sick-replicas.js'
 import { SWITCHOVER_MUTANTS } from './switchover.js'
+import { UNHEALTHY_REPLICA_MUTANTS } from './unhealthy-replicas.js'
 
 export const MUTANTS: readonly SourceMutant[] = [
   ...IN_SYNC_MUTANTS,
   ...PLANNER_MUTANTS,
   ...PROXY_MUTANTS,
   ...REQUEST_MUTANTS,
-  ...SICK_REPLICA_MUTANTS,
+  ...UNHEALTHY_REPLICA_MUTANTS,
   ...SWITCHOVER_MUTANTS,
 ]

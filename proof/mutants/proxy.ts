@@ -8,7 +8,7 @@ const commitWait = testIn('commit-wait.long')
 const faults = testIn('faults.long')
 const sameAnswers = testIn('same-answers.long')
 const absent = testIn('absent-client.long')
-const shortWay = testIn('short-way.long')
+const fastPath = testIn('fast-path.long')
 const pooled = (what: string) => testIn('pooler.long')(`behind the proxy, a pooler ${what}`)
 const conversation = (name: string) => routing(`the answers are those of the primary: ${name}`)
 const onPrimary = (what: string) => rules(`the primary serves a read that ${what}`)
@@ -166,7 +166,7 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
       'verdict-outlives-ddl',
       'isCertain ? this.#kept.get(anywhere) : undefined',
       'this.#kept.get(anywhere)',
-      shortWay("another client's DDL ends the verdict on a text"),
+      fastPath("another client's DDL ends the verdict on a text"),
     ],
   ]),
   ...mutantsOf('src/proxy/backend/socket-check.ts', [

@@ -62,7 +62,7 @@ export const SWITCHOVER_MUTANTS: readonly SourceMutant[] = [
       'remembered-function-trusted',
       'IS TRUE',
       'OR true',
-      ['test/postgres/rights.long.test.ts', 'a later check takes one query, and still calls only the right function'],
+      ['test/postgres/privileges/grants.long.test.ts', 'a later check takes one query, and still calls only the right function'],
     ],
   ]),
   ...mutantsOf('src/core/cluster/authority.ts', [

@@ -4,7 +4,7 @@ import { PRESETS } from '../../src/core/routing/presets.js'
 import { Router } from '../../src/core/routing/router.js'
 import { Walk } from '../../src/core/routing/walk.js'
 import { VirtualClock } from '../../src/core/support/virtual-clock.js'
-import { clusterAt, T1 } from '../../test/core/kit.js'
+import { clusterAt, T1 } from '../../test/core/fixtures.js'
 import { countPinOverflows } from './pin-overflows.js'
 
 test('an overflow is counted only once `sticky()` passes a pinned read on', async () => {

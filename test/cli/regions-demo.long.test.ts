@@ -6,7 +6,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import { judgeJourneys } from '../../src/cli/demo/regions/journey.js'
 import type { PolicyName } from '../../src/cli/demo/regions/region-policies.js'
 import type { Score } from '../../src/cli/demo/scoreboard.js'
-import { chromiumMissing, launch } from '../dashboard/kit.js'
+import { chromiumMissing, launch } from '../dashboard/served-dashboard.js'
 import { CompiledCli } from './compiled-cli.js'
 import { openDemo } from './open-demo.js'
 

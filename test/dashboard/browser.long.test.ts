@@ -7,7 +7,7 @@ import { errorBudget } from '../../src/observe/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { CompiledCli } from '../cli/compiled-cli.js'
 import { openWaiting } from '../support/database.js'
-import { chromiumMissing, launch, type Served, serve } from './kit.js'
+import { chromiumMissing, launch, type Served, serve } from './served-dashboard.js'
 
 const HOSTILE = '<img src=x onerror="document.title=\'owned\'"><script>document.title="owned"</script>'
 

@@ -17,7 +17,7 @@ import { notReady } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { CompiledCli } from '../cli/compiled-cli.js'
 import { openWaiting } from '../support/database.js'
-import { type Served, serve } from './kit.js'
+import { type Served, serve } from './served-dashboard.js'
 
 let cli: CompiledCli
 let cluster: Cluster

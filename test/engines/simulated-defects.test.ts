@@ -12,7 +12,7 @@ import { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
 import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../src/engines/simulated/simulated-database.js'
 import type { SimulatedSession } from '../../src/engines/simulated/simulated-session.js'
 import type { Simulation } from '../../src/engines/simulated/simulation.js'
-import { simulatedWorld } from './simulated-kit.js'
+import { simulatedWorld } from './simulated-world.js'
 
 async function opened(create: (simulation: Simulation) => SimulatedCluster, config: Partial<SimulatedDatabaseConfig> = {}) {
   const world = simulatedWorld(create)

@@ -1,4 +1,4 @@
-/** What the first request after an idle time waits for. `test/postgres/idle.long.test.ts` tests where it goes. */
+/** What the first request after an idle time waits for. `test/postgres/connections/idle.long.test.ts` tests where it goes. */
 import mysql from 'mysql2'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { Node } from '../../src/core/node/node.js'

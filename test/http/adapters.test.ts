@@ -14,7 +14,7 @@ import * as onFastify from '../../src/http/fastify.js'
 import * as onHono from '../../src/http/hono.js'
 import * as onKoa from '../../src/http/koa.js'
 import * as onNode from '../../src/http/node.js'
-import { cookieOf, send, TestDatabase } from './kit.js'
+import { cookieOf, send, TestDatabase } from './fixtures.js'
 
 const servers: Server[] = []
 afterEach(() => {

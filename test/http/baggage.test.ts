@@ -8,7 +8,7 @@ import { UndiciInstrumentation } from '@opentelemetry/instrumentation-undici'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { tokenBaggage } from '../../src/http/client/baggage.js'
 import { readYourWrites } from '../../src/http/node.js'
-import { type Described, TestDatabase } from './kit.js'
+import { type Described, TestDatabase } from './fixtures.js'
 
 const instrumentation = new UndiciInstrumentation()
 const [here, there] = [new TestDatabase(), new TestDatabase()]

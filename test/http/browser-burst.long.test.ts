@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import type { Browser, Page } from 'playwright-core'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { chromiumMissing, launch } from '../dashboard/kit.js'
+import { chromiumMissing, launch } from '../dashboard/served-dashboard.js'
 import { compiledTree } from '../support/compiled-tree.js'
 import { nginxMissing, startNginx } from '../support/nginx.js'
 

@@ -7,7 +7,7 @@ import { Position } from '../../src/core/position/position.js'
 import { readYourWrites } from '../../src/http/express.js'
 import { withoutSharedCaches } from '../../src/http/response/cache-control.js'
 import { type HaProxy, haproxyMissing, startHttpCache } from '../support/haproxy.js'
-import { type Answer, Jar, send, TestDatabase } from './kit.js'
+import { type Answer, Jar, send, TestDatabase } from './fixtures.js'
 
 const db = new TestDatabase()
 let server: Server

@@ -7,7 +7,7 @@ import { EMPTY_HISTORY, UNCERTAIN_HISTORY } from '../../src/core/token/history.j
 import { scopeIds } from '../../src/core/token/scope.js'
 import { MAX_CONCURRENT_READS, MAX_CONCURRENT_TOKENS } from '../../src/http/cookies/bursts.js'
 import { tokenExchange } from '../../src/http/exchange.js'
-import { cookieOf, isLastingLine, SECRET, TestDatabase } from './kit.js'
+import { cookieOf, isLastingLine, SECRET, TestDatabase } from './fixtures.js'
 
 const at = (lsn: number) => Position.at('7000000000000000001/1', BigInt(lsn))
 const NGINX_REQUEST_BYTES = 8_192

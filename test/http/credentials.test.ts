@@ -5,7 +5,7 @@ import { type ExchangeOptions, tokenExchange } from '../../src/http/exchange.js'
 import { readYourWrites } from '../../src/http/hono.js'
 import type { HeaderReader } from '../../src/http/protocol/headers.js'
 import { LOGINS, NO_LOGINS } from './credential-names.js'
-import { TestDatabase } from './kit.js'
+import { TestDatabase } from './fixtures.js'
 
 const db = new TestDatabase()
 const counts = (headers: HeaderReader, query = '', options: ExchangeOptions = {}) =>

@@ -9,7 +9,7 @@ import { EMPTY_HISTORY, type History, joinHistories, UNCERTAIN_HISTORY } from '.
 import { TokenSet } from '../../src/http/client/token-set.js'
 import { type Client, type ExchangeOptions, tokenExchange } from '../../src/http/exchange.js'
 import { MAX_TOKENS } from '../../src/http/protocol/carrier.js'
-import { cookieOf, isLastingLine, TestDatabase, warningsDuring } from './kit.js'
+import { cookieOf, isLastingLine, TestDatabase, warningsDuring } from './fixtures.js'
 
 const at = (offset: number, lineage = '7000000000000000001/1') => Position.at(lineage, BigInt(offset))
 const written = (position: Position): History => ({ ...EMPTY_HISTORY, writes: position })

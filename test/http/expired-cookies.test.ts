@@ -10,9 +10,9 @@ import {
 } from '../../src/engines/simulated/index.js'
 import { betweenServices } from '../../src/http/client/services.js'
 import { tokenExchange } from '../../src/http/exchange.js'
-import { twoRegions } from '../engines/regions-kit.js'
-import { simulatedWorld } from '../engines/simulated-kit.js'
-import { SECRET } from './kit.js'
+import { twoRegions } from '../engines/simulated-regions.js'
+import { simulatedWorld } from '../engines/simulated-world.js'
+import { SECRET } from './fixtures.js'
 
 const MINUTE = 60_000
 

@@ -11,7 +11,7 @@ import { TokenSet, type TokenStorage } from '../../src/http/client/token-set.js'
 import { withConsistency } from '../../src/http/fetch.js'
 import { readYourWrites } from '../../src/http/node.js'
 import { MAX_TOKENS } from '../../src/http/protocol/carrier.js'
-import { type Described, TestDatabase } from './kit.js'
+import { type Described, TestDatabase } from './fixtures.js'
 
 const closing: (() => void)[] = []
 afterEach(() => {

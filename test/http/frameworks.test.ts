@@ -5,7 +5,7 @@ import { memoryTokenStore } from '../../src/core/session/token-store.js'
 import type { ExchangeOptions } from '../../src/http/exchange.js'
 import type { RunningApp } from './apps/app.js'
 import { APPS } from './apps/index.js'
-import { type Answer, cookieOf, Jar, OneSlotJar, send, TestDatabase, until, warningsDuring } from './kit.js'
+import { type Answer, cookieOf, Jar, OneSlotJar, send, TestDatabase, until, warningsDuring } from './fixtures.js'
 
 describe.each(APPS)('%s', (name, start) => {
   const apps: RunningApp[] = []

@@ -13,7 +13,7 @@ import { readYourWrites as forFastify } from '../../src/http/fastify.js'
 import { readYourWrites as forHono } from '../../src/http/hono.js'
 import { tokenExchange } from '../../src/http/index.js'
 import { ConfigurationError, memoryTokenStore, type TokenStore } from '../../src/index.js'
-import { TestDatabase } from './kit.js'
+import { TestDatabase } from './fixtures.js'
 
 const POST = { method: 'POST' }
 

@@ -8,7 +8,7 @@ import { EMPTY_HISTORY } from '../../src/core/token/history.js'
 import { type ExchangeOptions, tokenExchange } from '../../src/http/exchange.js'
 import { readYourWrites } from '../../src/http/node.js'
 import { closing, listening, pause, running } from './apps/app.js'
-import { cookieOf, gate, isLastingLine, Jar, send, TestDatabase, until, warningsDuring } from './kit.js'
+import { cookieOf, gate, isLastingLine, Jar, send, TestDatabase, until, warningsDuring } from './fixtures.js'
 
 const closers: (() => unknown)[] = []
 afterEach(async () => {

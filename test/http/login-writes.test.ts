@@ -12,7 +12,7 @@ import type { Tidemark } from '../../src/engines/postgres/index.js'
 import { readYourWrites } from '../../src/http/express.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { openDatabase } from '../support/database.js'
-import { Jar, send } from './kit.js'
+import { Jar, send } from './fixtures.js'
 
 declare module 'express-session' {
   interface SessionData {

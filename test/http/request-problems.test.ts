@@ -7,7 +7,7 @@ import { memoryTokenStore } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { openDatabase, warm } from '../support/database.js'
 import { closing, listening, running } from './apps/app.js'
-import { Jar, send } from './kit.js'
+import { Jar, send } from './fixtures.js'
 
 let cluster: Cluster
 beforeAll(async () => {

@@ -6,7 +6,7 @@ import login from 'express-session'
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest'
 import type { Position } from '../../src/core/position/position.js'
 import { readYourWrites } from '../../src/http/express.js'
-import { Jar, send, TestDatabase, warningsDuring } from './kit.js'
+import { Jar, send, TestDatabase, warningsDuring } from './fixtures.js'
 
 declare module 'express-session' {
   interface SessionData {

@@ -5,7 +5,7 @@ import { afterEach, describe, expect, test } from 'vitest'
 import { ConfigurationError } from '../../src/core/support/errors.js'
 import { betweenServices } from '../../src/http/client/services.js'
 import { readYourWrites } from '../../src/http/node.js'
-import { type Described, TestDatabase } from './kit.js'
+import { type Described, TestDatabase } from './fixtures.js'
 
 const closing: (() => void)[] = []
 afterEach(() => {

@@ -10,7 +10,7 @@ import { readYourWrites } from '../../src/http/express.js'
 import * as onKoa from '../../src/http/koa.js'
 import { visitorAddress } from '../../src/http/request/visitor-address.js'
 import { closing, listening, running } from './apps/app.js'
-import { send, TestDatabase, warningsDuring } from './kit.js'
+import { send, TestDatabase, warningsDuring } from './fixtures.js'
 
 async function serve(listener: RequestListener): Promise<string> {
   const server = await listening(createServer(listener))

@@ -1,4 +1,7 @@
-/** Commit wait between two instances that share nothing. `test/postgres/commit-wait.test.ts` has what is the same for all engines. */
+/**
+ * Commit wait between two instances that share nothing.
+ * `test/postgres/guarantees/commit-wait.test.ts` covers the behavior that all engines have in common.
+ */
 
 import { once } from 'node:events'
 import { type Connection, createConnection } from 'mysql2/promise'

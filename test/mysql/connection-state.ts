@@ -14,7 +14,7 @@ import type { Cluster } from '../../src/testing/index.js'
 import type { MysqlFlavor } from '../../src/testing/mysql/flavors.js'
 import { portOf, until, withPort } from '../support/database.js'
 import { tcpProxy } from '../support/tcp-proxy.js'
-import { open, PATIENCE_MS, runAll, scalar, untilServedBy } from './engine-kit.js'
+import { open, PATIENCE_MS, runAll, scalar, untilServedBy } from './open-database.js'
 
 const REPLICA = 'replica-1'
 const ALONE = { replicas: [], pool: { connectionLimit: 1 } }

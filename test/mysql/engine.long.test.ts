@@ -12,7 +12,7 @@ import { portOf, SECRET, until, withPort } from '../support/database.js'
 import { describeEachFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
 import { tcpProxy } from '../support/tcp-proxy.js'
 import { CONNECTION_SCHEMA, describeConnectionState } from './connection-state.js'
-import { nodeOf, open, PATIENCE_MS, runAll, scalar, untilServedBy } from './engine-kit.js'
+import { nodeOf, open, PATIENCE_MS, runAll, scalar, untilServedBy } from './open-database.js'
 
 const REPLICA = 'replica-1'
 const READ = 'SELECT v FROM t WHERE id = ?'

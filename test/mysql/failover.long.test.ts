@@ -7,7 +7,7 @@ import { type Cluster, type StartMysqlClusterOptions, startMysqlCluster } from '
 import { portOf, until, withPort } from '../support/database.js'
 import { describeEachFlavor, describeFlavor } from '../support/mysql-flavors.js'
 import { tcpProxy } from '../support/tcp-proxy.js'
-import { nodeOf, open, PATIENCE_MS, runAll, scalar, untilPrimary, untilServedBy } from './engine-kit.js'
+import { nodeOf, open, PATIENCE_MS, runAll, scalar, untilPrimary, untilServedBy } from './open-database.js'
 
 const READ = 'SELECT v FROM t WHERE id = ?'
 const WRITE = 'REPLACE INTO t VALUES (?, ?)'

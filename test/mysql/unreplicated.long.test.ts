@@ -6,7 +6,7 @@ import type { Tidemark } from '../../src/engines/mysql/index.js'
 import { type Cluster, startMysqlCluster } from '../../src/testing/index.js'
 import { until } from '../support/database.js'
 import { describeEachFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
-import { nodeOf, open, PATIENCE_MS, runAll, scalar, untilServedBy } from './engine-kit.js'
+import { nodeOf, open, PATIENCE_MS, runAll, scalar, untilServedBy } from './open-database.js'
 
 const REPLICA = 'replica-1'
 const SCHEMA = [

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
 import { simulatedDatabase } from '../../src/engines/simulated/simulated-database.js'
 import { MEASURES } from '../../src/observe/measures.js'
-import { simulatedWorld } from '../engines/simulated-kit.js'
+import { simulatedWorld } from '../engines/simulated-world.js'
 
 async function stage(useReplicas: boolean) {
   const { cluster, simulation, during, pass } = simulatedWorld(simulation => new SimulatedCluster(simulation))

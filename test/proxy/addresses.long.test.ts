@@ -8,7 +8,7 @@ import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { portOf } from '../support/database.js'
 import { type HaProxy, haproxyMissing, startBalancer } from '../support/haproxy.js'
 import { tcpProxy } from '../support/tcp-proxy.js'
-import { changed, clientOf, NOTES, portThatShows, proxyOf, servedBy, untilOnReplica } from './installation-kit.js'
+import { changed, clientOf, NOTES, portThatShows, proxyOf, servedBy, untilOnReplica } from './fixtures.js'
 
 let cluster: Cluster
 const port = (node: string) => portOf(cluster.url(node))

@@ -5,7 +5,7 @@ import postgres from 'postgres'
 import { type ProxyConfig, startProxy } from 'tidemark/proxy'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { changed, clientOf, NOTES, portThatShows, untilOnReplica } from './installation-kit.js'
+import { changed, clientOf, NOTES, portThatShows, untilOnReplica } from './fixtures.js'
 
 let cluster: Cluster
 const PASSWORD = 'a%41/ @#'

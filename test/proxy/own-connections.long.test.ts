@@ -7,7 +7,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { grantsFor } from '../../src/engines/postgres/server/grants.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { createWorkspace } from '../../src/testing/workspace.js'
-import { changed, clientOf, NOTES, proxyOf, servedBy, untilOnReplica } from './installation-kit.js'
+import { changed, clientOf, NOTES, proxyOf, servedBy, untilOnReplica } from './fixtures.js'
 
 const PYTHON = join(import.meta.dirname, '..', '..', '.tmp', 'python', 'bin', 'python')
 const run = promisify(execFile)

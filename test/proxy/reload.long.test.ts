@@ -11,7 +11,7 @@ import { CompiledCli } from '../cli/compiled-cli.js'
 import { portOf } from '../support/database.js'
 import { tlsMissing } from '../support/tls-only.js'
 import { selfSigned } from './certificate.js'
-import { changed, clientOf, NOTES, portThatShows, proxyOf, servedBy, untilOnReplica } from './installation-kit.js'
+import { changed, clientOf, NOTES, portThatShows, proxyOf, servedBy, untilOnReplica } from './fixtures.js'
 
 let cli: CompiledCli
 let cluster: Cluster

@@ -9,11 +9,11 @@ import { portOf } from '../support/database.js'
 import { type TcpProxy, tcpProxy } from '../support/tcp-proxy.js'
 import { tlsMissing } from '../support/tls-only.js'
 import { selfSigned } from './certificate.js'
+import { FastPath, testFailuresOnFastPath } from './fast-path.js'
+import { changed } from './fixtures.js'
 import { keepFlushing } from './flushing.js'
-import { changed } from './installation-kit.js'
 import { psqlMissing, runPsql } from './psql.js'
 import { RawClient } from './raw-client.js'
-import { ShortWay, testTroubleOnShortWay } from './short-way-kit.js'
 
 const RULES = `host replication all all scram-sha-256
   host all postgres all scram-sha-256
@@ -109,12 +109,12 @@ describe.skipIf(tlsMissing)('with servers that demand TLS', () => {
     await expect(proxyOf(nodes())).rejects.toThrow(reason)
   })
 
-  testTroubleOnShortWay(async () => {
+  testFailuresOnFastPath(async () => {
     // The relays would take all rows from a server, however slow the reader is.
     const direct = urlsWith(verified()).map((url, at) => changed(url, { port: relays[at]!.target }))
     const proxy = await proxyOf(direct, { waitMs: 10 })
     const client = await RawClient.open(`${proxy.url}?sslmode=no-verify`, { 'tidemark.guarantee': 'eventual' })
-    return new ShortWay(cluster, proxy, client)
+    return new FastPath(cluster, proxy, client)
   })
 
   test.each(SLEEPS)('a cancel request is encrypted all the way to %s', async (node, sleep) => {

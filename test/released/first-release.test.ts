@@ -4,8 +4,8 @@ import { checkBounds, HybridLogicalClock, unpackStamp } from '../../src/engine.j
 import { sendWrite } from '../../src/engines/simulated/statements.js'
 import { pinned, primary, type Rung, replica } from '../../src/index.js'
 import { SimulatedCluster, type SimulatedDatabaseConfig, Simulation, simulatedDatabase } from '../../src/testing/index.js'
-import { SECRET } from '../core/kit.js'
-import { passTime } from '../engines/simulated-kit.js'
+import { SECRET } from '../core/fixtures.js'
+import { passTime } from '../engines/simulated-world.js'
 
 async function open(config: Partial<SimulatedDatabaseConfig> = {}) {
   const simulation = new Simulation(1)

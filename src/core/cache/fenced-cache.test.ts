@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { SECRET } from '../../../test/core/kit.js'
+import { SECRET } from '../../../test/core/fixtures.js'
 import { Position } from '../position/position.js'
 import { Session, type SessionContext } from '../session/session.js'
 import { VirtualClock } from '../support/virtual-clock.js'

@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test } from 'vitest'
-import { answer, clusterAt, newCluster } from '../../../test/core/kit.js'
+import { answer, clusterAt, newCluster } from '../../../test/core/fixtures.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { type Authority, AuthorityFollower } from './authority.js'
 import type { Cluster } from './cluster.js'

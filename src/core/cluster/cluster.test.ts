@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { answer, clusterAt, fallSilent, listen, newCluster, promote, SYSTEM, T1, T2 } from '../../../test/core/kit.js'
+import { answer, clusterAt, fallSilent, listen, newCluster, promote, SYSTEM, T1, T2 } from '../../../test/core/fixtures.js'
 import { StatsCollector } from '../events/stats.js'
 import { lineageOf, type Observation } from '../position/lineage.js'
 import type { Cluster } from './cluster.js'

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { answer, clusterAt } from '../../../test/core/kit.js'
+import { answer, clusterAt } from '../../../test/core/fixtures.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { ConnectDeadlines } from './connect-deadlines.js'
 

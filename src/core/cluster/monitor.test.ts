@@ -1,5 +1,5 @@
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { answer, ids, listen, newCluster, SYSTEM, T1 } from '../../../test/core/kit.js'
+import { answer, ids, listen, newCluster, SYSTEM, T1 } from '../../../test/core/fixtures.js'
 import type { NodeConfig } from '../node/node.js'
 import type { Observation } from '../position/lineage.js'
 import { VirtualClock } from '../support/virtual-clock.js'

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { answer, clusterAt, fallSilent } from '../../../test/core/kit.js'
+import { answer, clusterAt, fallSilent } from '../../../test/core/fixtures.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { SPREAD_MS, StaggeredStart } from './staggered-start.js'
 

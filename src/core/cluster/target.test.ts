@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { answer, clusterAt, newCluster, T1 } from '../../../test/core/kit.js'
+import { answer, clusterAt, newCluster, T1 } from '../../../test/core/fixtures.js'
 import { quorum } from '../routing/quorum.js'
 import { appliedOn } from '../routing/write-policy.js'
 import { VirtualClock } from '../support/virtual-clock.js'

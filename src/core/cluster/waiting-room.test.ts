@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { answer, clusterAt, T1, T2 } from '../../../test/core/kit.js'
+import { answer, clusterAt, T1, T2 } from '../../../test/core/fixtures.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import type { Cluster } from './cluster.js'
 import { WaitingRoom, type WaitingRoomOptions } from './waiting-room.js'

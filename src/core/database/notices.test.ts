@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { answer, clusterAt, promote, SYSTEM, T1 } from '../../../test/core/kit.js'
+import { answer, clusterAt, promote, SYSTEM, T1 } from '../../../test/core/fixtures.js'
 import type { Cluster } from '../cluster/cluster.js'
 import { OperatorLog } from '../events/operator-log.js'
 import { Position } from '../position/position.js'

@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, test } from 'vitest'
-import { answer, clusterAt, fallSilent, T1, T2 } from '../../../test/core/kit.js'
+import { answer, clusterAt, fallSilent, T1, T2 } from '../../../test/core/fixtures.js'
 import type { Cluster } from '../cluster/cluster.js'
 import { Node } from '../node/node.js'
 import type { Lease } from './engine.js'

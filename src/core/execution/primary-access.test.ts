@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { answer, clusterAt, promote } from '../../../test/core/kit.js'
+import { answer, clusterAt, promote } from '../../../test/core/fixtures.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { InFlight } from './in-flight.js'
 import { PrimaryAccess } from './primary-access.js'

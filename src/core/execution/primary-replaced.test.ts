@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { clusterAt, SECRET, T1, T2 } from '../../../test/core/kit.js'
+import { clusterAt, SECRET, T1, T2 } from '../../../test/core/fixtures.js'
 import { Position } from '../position/position.js'
 import { Session } from '../session/session.js'
 import { VirtualClock } from '../support/virtual-clock.js'

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { answer, clusterAt, SECRET, T1 } from '../../../test/core/kit.js'
+import { answer, clusterAt, SECRET, T1 } from '../../../test/core/fixtures.js'
 import { Monitor } from '../cluster/monitor.js'
 import { WaitingRoom } from '../cluster/waiting-room.js'
 import { fenceOf } from '../routing/fence.js'

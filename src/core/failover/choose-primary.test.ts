@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { answer, SYSTEM } from '../../../test/core/kit.js'
+import { answer, SYSTEM } from '../../../test/core/fixtures.js'
 import { Node } from '../node/node.js'
 import { lineageOf } from '../position/lineage.js'
 import { choosePrimary, SILENT_AFTER } from './choose-primary.js'

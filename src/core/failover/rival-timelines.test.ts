@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { answer, clusterAt, promote, T2 } from '../../../test/core/kit.js'
+import { answer, clusterAt, promote, T2 } from '../../../test/core/fixtures.js'
 import type { Observation } from '../position/lineage.js'
 
 /** `r1` was promoted to timeline 2, and `r3` follows it. `decided`: the decision that `r1` has stored. */

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { answer, fallSilent, SeparateServers, SYSTEM, T1 } from '../../../test/core/kit.js'
+import { answer, fallSilent, SeparateServers, SYSTEM, T1 } from '../../../test/core/fixtures.js'
 import type { NodeView } from '../node/node-view.js'
 
 function withConfiguredPrimary() {

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { answer, clusterAt, newCluster } from '../../../test/core/kit.js'
+import { answer, clusterAt, newCluster } from '../../../test/core/fixtures.js'
 import type { Observation } from '../position/lineage.js'
 
 test.each<[string, Partial<Observation>, Partial<Observation>, number]>([

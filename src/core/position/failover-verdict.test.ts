@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { answer, clusterAt, promote, SYSTEM, T1, T2 } from '../../../test/core/kit.js'
+import { answer, clusterAt, promote, SYSTEM, T1, T2 } from '../../../test/core/fixtures.js'
 import { type Ancestor, Ancestry } from './failover-verdict.js'
 import { lineageOf } from './lineage.js'
 

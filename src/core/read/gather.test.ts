@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { answer, clusterAt } from '../../../test/core/kit.js'
+import { answer, clusterAt } from '../../../test/core/fixtures.js'
 import type { EngineNode, Lease } from '../execution/engine.js'
 import type { Node } from '../node/node.js'
 import { NO_FENCE } from '../routing/fence.js'

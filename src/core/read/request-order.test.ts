@@ -1,6 +1,6 @@
 /** What the rule costs, and when it yields, in virtual time. `test/rules/request-order` has each path on real servers. */
 import { describe, expect, test, vi } from 'vitest'
-import { simulatedWorld } from '../../../test/engines/simulated-kit.js'
+import { simulatedWorld } from '../../../test/engines/simulated-world.js'
 import { SimulatedCluster } from '../../engines/simulated/cluster.js'
 import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../engines/simulated/simulated-database.js'
 import type { ReadOptions, SimulatedSession } from '../../engines/simulated/simulated-session.js'

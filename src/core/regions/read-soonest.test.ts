@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { SECRET } from '../../../test/core/kit.js'
+import { SECRET } from '../../../test/core/fixtures.js'
 import type { Outcome } from '../events/outcome.js'
 import { Position } from '../position/position.js'
 import { Session } from '../session/session.js'

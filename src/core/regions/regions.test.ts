@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { clusterAt, SECRET, SYSTEM, T1 } from '../../../test/core/kit.js'
+import { clusterAt, SECRET, SYSTEM, T1 } from '../../../test/core/fixtures.js'
 import { Position } from '../position/position.js'
 import { SOMEWHERE } from '../session/causal-history.js'
 import { Session } from '../session/session.js'

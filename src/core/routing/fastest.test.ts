@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { answer, SeparateServers, T1 } from '../../../test/core/kit.js'
+import { answer, SeparateServers, T1 } from '../../../test/core/fixtures.js'
 import type { Cluster } from '../cluster/cluster.js'
 import { NEAR_REPLICA } from '../cluster/target.js'
 import { fastest } from './fastest.js'

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { answer, clusterAt, newCluster, promote, T1, T2 } from '../../../test/core/kit.js'
+import { answer, clusterAt, newCluster, promote, T1, T2 } from '../../../test/core/fixtures.js'
 import { Position } from '../position/position.js'
 import { EMPTY_HISTORY, type History, UNCERTAIN_HISTORY } from '../token/history.js'
 import { type Fence, fenceOf, isLeftMeanwhile, isReplaced } from './fence.js'

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { clusterAt } from '../../../test/core/kit.js'
+import { clusterAt } from '../../../test/core/fixtures.js'
 import { WaitingRoom } from '../cluster/waiting-room.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { DEFAULT_LADDER } from './fastest.js'

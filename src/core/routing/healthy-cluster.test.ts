@@ -1,6 +1,6 @@
 /** No workload within its capacity makes a healthy replica look stuck or overloaded. `a` is the primary. */
 import { expect, test } from 'vitest'
-import { readInHalves, simulatedWorld } from '../../../test/engines/simulated-kit.js'
+import { readInHalves, simulatedWorld } from '../../../test/engines/simulated-world.js'
 import { SimulatedCluster } from '../../engines/simulated/cluster.js'
 import { Random } from '../../engines/simulated/random.js'
 import { simulatedDatabase } from '../../engines/simulated/simulated-database.js'

@@ -1,6 +1,6 @@
 /** Tests of the rungs sticky, sessionCache and primary. `ladder.test.ts` has the other rungs. */
 import { describe, expect, test } from 'vitest'
-import { answer, clusterAt, newCluster, promote, readBy, T1, T2 } from '../../../test/core/kit.js'
+import { answer, clusterAt, newCluster, promote, readBy, T1, T2 } from '../../../test/core/fixtures.js'
 import { pinned } from '../../deprecated.js'
 import type { Cluster } from '../cluster/cluster.js'
 import { NEAR_REPLICA } from '../cluster/target.js'

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { answer, clusterAt, newCluster, promote, T1, T2 } from '../../../test/core/kit.js'
+import { answer, clusterAt, newCluster, promote, T1, T2 } from '../../../test/core/fixtures.js'
 import type { Cluster } from '../cluster/cluster.js'
 import type { NodeConfig } from '../node/node.js'
 import { Position } from '../position/position.js'

@@ -1,6 +1,6 @@
-/** Stuck and promoted replicas, with the default limits. `test/engines/sick-replicas.long.test.ts` has real servers. */
+/** Stuck and promoted replicas, with the default limits. `test/engines/unhealthy-replicas.long.test.ts` has real servers. */
 import { describe, expect, test, vi } from 'vitest'
-import { simulatedWorld } from '../../../test/engines/simulated-kit.js'
+import { simulatedWorld } from '../../../test/engines/simulated-world.js'
 import { SimulatedCluster } from '../../engines/simulated/cluster.js'
 import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../engines/simulated/simulated-database.js'
 import type { ReadOptions } from '../../engines/simulated/simulated-session.js'

@@ -1,6 +1,6 @@
 /** An overloaded replica, in virtual time. `a` is the primary. Each pool has ten connections. */
 import { expect, test } from 'vitest'
-import { readInHalves, simulatedWorld } from '../../../test/engines/simulated-kit.js'
+import { readInHalves, simulatedWorld } from '../../../test/engines/simulated-world.js'
 import { SimulatedCluster } from '../../engines/simulated/cluster.js'
 import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../engines/simulated/simulated-database.js'
 import { fastest } from './fastest.js'

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { answer, clusterAt, ids, newCluster, promote, SeparateServers, T1, T2 } from '../../../test/core/kit.js'
+import { answer, clusterAt, ids, newCluster, promote, SeparateServers, T1, T2 } from '../../../test/core/fixtures.js'
 import type { Cluster } from '../cluster/cluster.js'
 import { Position } from '../position/position.js'
 import { ConfigurationError } from '../support/errors.js'

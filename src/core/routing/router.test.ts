@@ -1,5 +1,5 @@
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { type Attempt, answer, clusterAt, listen, newCluster, promote, readBy, T1, T2 } from '../../../test/core/kit.js'
+import { type Attempt, answer, clusterAt, listen, newCluster, promote, readBy, T1, T2 } from '../../../test/core/fixtures.js'
 import type { Cluster } from '../cluster/cluster.js'
 import { WaitingRoom } from '../cluster/waiting-room.js'
 import type { RerouteReason } from '../events/events.js'

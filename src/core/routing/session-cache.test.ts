@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { T1, T2 } from '../../../test/core/kit.js'
+import { T1, T2 } from '../../../test/core/fixtures.js'
 import { Position } from '../position/position.js'
 import type { CacheEntry } from './ladder.js'
 import { SessionCaches } from './session-cache.js'

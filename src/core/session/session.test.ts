@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { listen, SECRET, T1, T2 } from '../../../test/core/kit.js'
+import { listen, SECRET, T1, T2 } from '../../../test/core/fixtures.js'
 import { MAX_OFFSET, Position } from '../position/position.js'
 import { enterRead } from '../read/read-form.js'
 import { VirtualClock } from '../support/virtual-clock.js'

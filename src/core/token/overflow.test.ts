@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { answer, newCluster, SECRET, SYSTEM } from '../../../test/core/kit.js'
+import { answer, newCluster, SECRET, SYSTEM } from '../../../test/core/fixtures.js'
 import type { Cluster } from '../cluster/cluster.js'
 import { lineageIn } from '../position/executed.js'
 import { lineageOf } from '../position/lineage.js'

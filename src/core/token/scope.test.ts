@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { SECRET, T1, T2 } from '../../../test/core/kit.js'
+import { SECRET, T1, T2 } from '../../../test/core/fixtures.js'
 import { Position } from '../position/position.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { TokenCodec } from './codec.js'

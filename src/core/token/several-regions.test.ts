@@ -1,6 +1,6 @@
 /** Tokens of users who write in several regions: how many regions fit, and what happens with more. */
 import { expect, test } from 'vitest'
-import { SECRET, SYSTEM } from '../../../test/core/kit.js'
+import { SECRET, SYSTEM } from '../../../test/core/fixtures.js'
 import { lineageOf } from '../position/lineage.js'
 import { Position } from '../position/position.js'
 import { TokenCodec } from './codec.js'

@@ -1,6 +1,6 @@
 /** One caller's reads never go backwards. The primary is `a`, and the replicas are `b` and `c`. */
 import { expect, test, vi } from 'vitest'
-import { simulatedWorld } from '../../../test/engines/simulated-kit.js'
+import { simulatedWorld } from '../../../test/engines/simulated-world.js'
 import { primary } from '../../core/routing/primary.js'
 import { singleReplica } from '../../core/routing/single-replica.js'
 import { COMMITTED } from '../../core/routing/write-policy.js'

@@ -1,5 +1,5 @@
 import { describe, expect, test, vi } from 'vitest'
-import { simulatedWorld } from '../../../test/engines/simulated-kit.js'
+import { simulatedWorld } from '../../../test/engines/simulated-world.js'
 import { primary } from '../../core/routing/primary.js'
 import { replica } from '../../core/routing/replica.js'
 import { COMMITTED } from '../../core/routing/write-policy.js'

@@ -1,7 +1,7 @@
 /** The option `failoverWaitMs`, on the virtual clock. The primary is `a`. */
 import { getEventListeners, setMaxListeners } from 'node:events'
 import { expect, test } from 'vitest'
-import { simulatedWorld } from '../../../test/engines/simulated-kit.js'
+import { simulatedWorld } from '../../../test/engines/simulated-world.js'
 import { MAX_FAILOVER_WAITERS } from '../../core/execution/failover-wait.js'
 import { replica } from '../../core/routing/replica.js'
 import { SimulatedCluster } from './cluster.js'

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { simulatedWorld } from '../../../test/engines/simulated-kit.js'
+import { simulatedWorld } from '../../../test/engines/simulated-world.js'
 import type { Authority } from '../../core/cluster/authority.js'
 import { SimulatedCluster } from './cluster.js'
 import { simulatedDatabase } from './simulated-database.js'

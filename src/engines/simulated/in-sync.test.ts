@@ -1,7 +1,7 @@
 /** In-sync replicas on virtual time. The primary is `a`, and the replicas are `b` and `c`. */
 import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
-import { simulatedRegions } from '../../../test/engines/regions-kit.js'
-import { simulatedWorld } from '../../../test/engines/simulated-kit.js'
+import { simulatedRegions } from '../../../test/engines/simulated-regions.js'
+import { simulatedWorld } from '../../../test/engines/simulated-world.js'
 import { LEASE_MS } from '../../core/commit-wait/entry.js'
 import { ReplicaChoice } from '../../core/commit-wait/replica-choice.js'
 import { primary } from '../../core/routing/primary.js'

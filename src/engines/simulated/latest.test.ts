@@ -1,5 +1,5 @@
 import { describe, expect, test, vi } from 'vitest'
-import { simulatedWorld } from '../../../test/engines/simulated-kit.js'
+import { simulatedWorld } from '../../../test/engines/simulated-world.js'
 import { notReady, stale } from '../../core/routing/degrade.js'
 import { fastest } from '../../core/routing/fastest.js'
 import { PRESETS } from '../../core/routing/presets.js'

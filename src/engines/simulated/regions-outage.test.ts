@@ -1,6 +1,6 @@
 /** A region cannot be reached, or its writes do not arrive. */
 import { expect, test } from 'vitest'
-import { simulatedRegions, twoRegions } from '../../../test/engines/regions-kit.js'
+import { simulatedRegions, twoRegions } from '../../../test/engines/simulated-regions.js'
 
 const ANN = { user: 'ann' }
 const NOT_ARRIVED = { code: 'TIDEMARK_NOT_ARRIVED' }

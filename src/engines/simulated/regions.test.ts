@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { simulatedRegions, twoRegions } from '../../../test/engines/regions-kit.js'
+import { simulatedRegions, twoRegions } from '../../../test/engines/simulated-regions.js'
 import { memoryCacheStore } from '../../core/cache/cache-store.js'
 import { fencedCache } from '../../core/cache/fenced-cache.js'
 import type { SimulatedSession } from './simulated-session.js'

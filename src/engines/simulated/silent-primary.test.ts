@@ -1,6 +1,6 @@
 /** A read that only a silent primary can serve. */
 import { expect, test } from 'vitest'
-import { simulatedWorld } from '../../../test/engines/simulated-kit.js'
+import { simulatedWorld } from '../../../test/engines/simulated-world.js'
 import { SimulatedCluster } from './cluster.js'
 import { type SimulatedDatabaseConfig, simulatedDatabase } from './simulated-database.js'
 

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
-import { listen } from '../../../test/core/kit.js'
-import { simulatedWorld } from '../../../test/engines/simulated-kit.js'
+import { listen } from '../../../test/core/fixtures.js'
+import { simulatedWorld } from '../../../test/engines/simulated-world.js'
 import { Position } from '../../core/position/position.js'
 import { notReady } from '../../core/routing/degrade.js'
 import { primary } from '../../core/routing/primary.js'

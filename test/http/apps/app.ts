@@ -2,7 +2,7 @@
 import type { Server, ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import type { ExchangeOptions } from '../../../src/http/exchange.js'
-import type { TestDatabase } from '../kit.js'
+import type { TestDatabase } from '../fixtures.js'
 
 export interface RunningApp {
   readonly origin: string

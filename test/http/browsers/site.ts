@@ -12,7 +12,7 @@ import {
   simulatedDatabase,
 } from '../../../src/engines/simulated/index.js'
 import { tokenExchange } from '../../../src/http/exchange.js'
-import { SECRET } from '../kit.js'
+import { SECRET } from '../fixtures.js'
 
 export const MINUTE = 60_000
 export const DAY = 24 * 60 * MINUTE

@@ -3,7 +3,7 @@
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { tidemark } from '../../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { changed, clientOf, proxyOf } from '../../proxy/installation-kit.js'
+import { changed, clientOf, proxyOf } from '../../proxy/fixtures.js'
 import { portOf, SECRET, until, withPort } from '../../support/database.js'
 import { tcpProxy } from '../../support/tcp-proxy.js'
 

@@ -5,7 +5,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import type { Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.js'
 import { memoryTokenStore } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { clientOf, proxyOf, untilOnReplica } from '../../proxy/installation-kit.js'
+import { clientOf, proxyOf, untilOnReplica } from '../../proxy/fixtures.js'
 import { openWaiting, SECRET, until } from '../../support/database.js'
 
 const SAVE = 'INSERT INTO notes VALUES ($1)'

@@ -1,6 +1,6 @@
 /**
  * Decides which statements of Tidemark's own travel with the application's statement, and which share a request. A request
- * ends with one Sync message. `test/postgres/messages.txt` shows the result.
+ * ends with one Sync message. `test/postgres/protocol/messages.txt` shows the result.
  *
  * The rules rest on these facts (PostgreSQL manual, "Message Flow"):
  *

@@ -1,6 +1,9 @@
-/** The order of look-ups, checks and DDL, on virtual time. `test/postgres/catalog.test.ts` runs the queries on servers. */
+/**
+ * The order of lookups, checks and DDL, on virtual time.
+ * `test/postgres/statements/catalog.test.ts` runs the queries on servers.
+ */
 import { beforeAll, expect, test } from 'vitest'
-import { answer, newCluster } from '../../../../test/core/kit.js'
+import { answer, newCluster } from '../../../../test/core/fixtures.js'
 import { VirtualClock } from '../../../core/support/virtual-clock.js'
 import type { PostgresNode } from '../connections/postgres-node.js'
 import { CatalogClassifier } from './catalog-classifier.js'

@@ -5,7 +5,7 @@ import type { CatalogRow } from './catalog-query.js'
 import { loadParser } from './parser.js'
 import { tableScopes } from './table-scopes.js'
 
-// Tests each rule alone, with rows as a server would send them. `test/postgres/table-scopes.long.test.ts` compares the
+// Tests each rule alone, with rows as a server would send them. `test/postgres/strategies/table-scopes.long.test.ts` compares the
 // rules with a server.
 
 beforeAll(loadParser)

@@ -1,0 +1,254 @@
+/**
+ * The option `latestByTable`: a read waits only for commits to its own tables. The replica is paused in each test. So it
+ * serves a read only if Tidemark takes the read's tables for unchanged, and then it would show old rows if they were not.
+ */
+
+import { subscribe, unsubscribe } from 'node:diagnostics_channel'
+import pg from 'pg'
+import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { grantsCommand } from '../../../src/cli/grants/grants-command.js'
+import type { Terminal } from '../../../src/cli/terminal.js'
+import { type Tidemark, tidemark } from '../../../src/engines/postgres/index.js'
+import { grantsFor } from '../../../src/engines/postgres/server/grants.js'
+import { parseLsn } from '../../../src/engines/postgres/server/lsn.js'
+import { type Outcome, primary, replica } from '../../../src/index.js'
+import { type Cluster, startCluster } from '../../../src/testing/index.js'
+import { until } from '../../support/database.js'
+
+const SCHEMA = `
+  CREATE TABLE quiet (n int); CREATE TABLE busy (n int); CREATE TABLE plain (n int, long text);
+  CREATE TABLE orders (n int); CREATE TABLE audit (n int);
+  CREATE FUNCTION log_order() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO audit VALUES (1); RETURN NULL; END';
+  CREATE TRIGGER log AFTER INSERT ON orders FOR EACH ROW EXECUTE FUNCTION log_order();
+  CREATE TABLE events (n int) PARTITION BY LIST (n);
+  CREATE TABLE early PARTITION OF events FOR VALUES IN (1); CREATE TABLE late PARTITION OF events DEFAULT;
+  CREATE TABLE users (n int PRIMARY KEY); CREATE TABLE posts (n int REFERENCES users ON DELETE CASCADE);
+  INSERT INTO users VALUES (1), (2); INSERT INTO posts VALUES (1);
+  CREATE TABLE emptied AS SELECT 1 AS n;
+  CREATE VIEW over_plain AS SELECT n FROM plain; CREATE VIEW moving AS SELECT n FROM quiet;
+  CREATE ROLE app LOGIN PASSWORD 'app'; CREATE ROLE stranger LOGIN PASSWORD 'stranger';
+  GRANT SELECT ON ALL TABLES IN SCHEMA public TO app, stranger`
+
+let cluster: Cluster
+let outsider: pg.Client
+let last: Outcome | undefined
+const note = (outcome: unknown) => {
+  last = outcome as Outcome
+}
+
+beforeAll(async () => {
+  // An automatic ANALYZE would count as a change of everything. And an asynchronous commit stays off the disk.
+  const settings = { max_prepared_transactions: '2', autovacuum: 'off', wal_writer_delay: '10s' }
+  cluster = await startCluster({ replicas: 1, settings })
+  outsider = await connect()
+  const printed: string[] = []
+  await grantsCommand.run(['--tables', 'app'], { print: (sql: string) => void printed.push(sql) } as Terminal)
+  // Twice, since that must do no harm.
+  for (const sql of [SCHEMA, grantsFor(['stranger']), ...printed, ...printed]) {
+    await outsider.query(sql)
+  }
+  await cluster.caughtUp()
+  subscribe('tidemark:read', note)
+})
+afterEach(() => cluster.resume('replica-1'))
+afterAll(async () => {
+  unsubscribe('tidemark:read', note)
+  await outsider?.end()
+  await cluster?.close()
+})
+
+function urlOf(node: string, user: string): string {
+  return Object.assign(new URL(cluster.url(node)), { username: user, password: user }).href
+}
+
+async function connect(url = cluster.url('primary')): Promise<pg.Client> {
+  const client = new pg.Client(url)
+  await client.connect()
+  return client
+}
+
+async function open(user = 'app') {
+  const warnings: string[] = []
+  const db = await tidemark({
+    waitForCatalog: true,
+    nodes: cluster.nodes.map(name => ({ name, url: urlOf(name, user) })),
+    guarantee: 'latest',
+    latestByTable: true,
+    ladder: [replica(), primary()],
+    pollTimeoutMs: 20_000,
+    logger: { warn: line => warnings.push(line) },
+  })
+  onTestFinished(() => db.close())
+  return { db, warnings }
+}
+
+const countOf = async (from: Pick<pg.Pool, 'query'>, table: string): Promise<number> =>
+  (await from.query(`SELECT count(*)::int AS n FROM ${table}`)).rows[0].n
+
+/** Pauses the replica at a point from which it serves `tables` although another table has changed. */
+async function pauseWithMarks(db: Tidemark, ...tables: string[]): Promise<void> {
+  await until(
+    async () => {
+      await cluster.resume('replica-1')
+      // A commit flushes the log. Without one the replica would wait for the next flush.
+      await outsider.query('INSERT INTO busy VALUES (1)')
+      await cluster.caughtUp()
+      await cluster.pause('replica-1')
+      await outsider.query('INSERT INTO busy VALUES (1)')
+      let served = 0
+      for (const table of tables) served += await countOf(db.pool, table).then(() => Number(last?.node === 'replica-1'))
+      return served === tables.length
+    },
+    'the paused replica serves reads of unchanged tables',
+    30_000,
+  )
+}
+
+/** The read shows what the primary has. The control shows that the replica would not have. */
+async function expectCurrent(db: Tidemark, table: string): Promise<void> {
+  const current = await countOf(outsider, table)
+  expect(await countOf(db.pool, table)).toBe(current)
+  expect(last).toMatchObject({ node: 'primary', guarantee: 'latest' })
+  expect(await countOf(db.eventual.pool, table)).not.toBe(current)
+}
+
+async function expectOnReplica(db: Tidemark, table: string): Promise<void> {
+  await countOf(db.pool, table)
+  expect(last).toMatchObject({ node: 'replica-1', guarantee: 'latest' })
+}
+
+describe('a commit counts for the tables that it has changed, and for no other', () => {
+  test.each([
+    ['an insert', 'plain', 'INSERT INTO plain VALUES (1)'],
+    ['a long value', 'plain', "INSERT INTO plain SELECT 1, string_agg(md5(i::text), '') FROM generate_series(1, 500) i"],
+    ['a view', 'over_plain', 'INSERT INTO plain VALUES (1)'],
+    ['a savepoint', 'plain', 'BEGIN; INSERT INTO busy VALUES (1); SAVEPOINT s; INSERT INTO plain VALUES (1); COMMIT'],
+    [
+      'an undone part',
+      'plain',
+      'BEGIN; SAVEPOINT s; INSERT INTO quiet VALUES (1); ROLLBACK TO s; INSERT INTO plain VALUES (1); COMMIT',
+    ],
+    [
+      'more subtransactions than a snapshot holds',
+      'plain',
+      `DO 'BEGIN FOR i IN 1..200 LOOP BEGIN
+         IF i = 3 THEN INSERT INTO plain VALUES (1); ELSE INSERT INTO busy VALUES (1); END IF;
+       EXCEPTION WHEN OTHERS THEN NULL; END; END LOOP; END'`,
+    ],
+    ['a trigger', 'audit', 'INSERT INTO orders VALUES (1)'],
+    ['a cascade', 'posts', 'DELETE FROM users WHERE n = 1'],
+    ['a partition, read by its parent', 'events', 'INSERT INTO early VALUES (1)'],
+    ['a parent, read by its partition', 'late', 'INSERT INTO events VALUES (2)'],
+  ])('%s', async (_, table, sql) => {
+    const { db, warnings } = await open()
+    await pauseWithMarks(db, 'quiet', table)
+    await outsider.query(sql)
+    await expectCurrent(db, table)
+    await expectOnReplica(db, 'quiet')
+    expect(warnings).toEqual([])
+  })
+
+  test('a lock on a row is no change', async () => {
+    const { db } = await open()
+    await pauseWithMarks(db, 'users', 'posts')
+    await outsider.query('INSERT INTO posts VALUES (2)')
+    await expectCurrent(db, 'posts')
+    await expectOnReplica(db, 'users')
+  })
+
+  test('a transaction counts from its commit on, although its change was read from the log before', async () => {
+    const { db } = await open()
+    await pauseWithMarks(db, 'quiet', 'plain')
+    const writer = await connect()
+    onTestFinished(() => writer.end())
+    await writer.query('BEGIN; INSERT INTO plain VALUES (1)')
+    await outsider.query('INSERT INTO busy VALUES (1)')
+    await expectOnReplica(db, 'plain')
+    await writer.query('COMMIT')
+    await expectCurrent(db, 'plain')
+    await expectOnReplica(db, 'quiet')
+  })
+})
+
+describe('what is not understood counts as a change of everything', () => {
+  test.each([
+    ['an asynchronous commit', 'plain', ['BEGIN; SET LOCAL synchronous_commit = off; INSERT INTO plain VALUES (1); COMMIT']],
+    ['TRUNCATE', 'emptied', ['TRUNCATE emptied']],
+    ['a two-phase commit', 'plain', ["BEGIN; INSERT INTO plain VALUES (1); PREPARE TRANSACTION 't'", "COMMIT PREPARED 't'"]],
+    ['a long backlog', 'plain', ['INSERT INTO plain VALUES (1)', 'INSERT INTO busy SELECT generate_series(1, 40000)']],
+  ])('%s', async (_, table, statements) => {
+    const { db } = await open()
+    await pauseWithMarks(db, table)
+    for (const sql of statements) await outsider.query(sql)
+    await expectCurrent(db, table)
+  })
+
+  test('a transaction that has written before the log was first read', async () => {
+    const writer = await connect()
+    onTestFinished(() => writer.end())
+    await writer.query('BEGIN; INSERT INTO plain VALUES (1)')
+    const { db } = await open()
+    await pauseWithMarks(db, 'plain')
+    await writer.query('COMMIT')
+    await expectCurrent(db, 'plain')
+  })
+})
+
+describe('after a change of the schema by an outsider, a read waits for the tables that it reads now', () => {
+  test.each([
+    ['a view over another table', 'moving', 'CREATE OR REPLACE VIEW moving AS SELECT n FROM plain', 'plain'],
+    ['a partition whose parent was renamed', 'late', 'ALTER TABLE events RENAME TO happenings', 'late'],
+    ['a partition that was detached', 'late', 'ALTER TABLE happenings DETACH PARTITION late', 'late'],
+    [
+      'tables that swap names',
+      'audit',
+      'ALTER TABLE audit RENAME TO t; ALTER TABLE plain RENAME TO audit; ALTER TABLE t RENAME TO plain',
+      'audit',
+    ],
+  ])('%s', async (_, table, ddl, written) => {
+    const { db } = await open()
+    await pauseWithMarks(db, table)
+    await outsider.query('INSERT INTO plain VALUES (1); INSERT INTO audit VALUES (1)')
+    await countOf(db.pool, 'quiet')
+    await outsider.query(ddl)
+    await pauseWithMarks(db, table)
+    await outsider.query(`INSERT INTO ${written} VALUES (2)`)
+    await expectCurrent(db, table)
+  })
+})
+
+describe('the right', () => {
+  test('shows no rows and no files', async () => {
+    const app = await connect(urlOf('primary', 'app'))
+    onTestFinished(() => app.end())
+    const { at } = (await outsider.query('SELECT pg_current_wal_insert_lsn() AS at')).rows[0]
+    await outsider.query("INSERT INTO busy VALUES (1); SELECT pg_logical_emit_message(true, 'private', 'private')")
+    const { records } = (await app.query('SELECT records FROM tidemark_log.changes($1)', [at])).rows[0]
+    expect(records).toMatch(/^change \d+ \d+\/\d+\ncommit \d+ \w+\/\w+ -$/)
+    const denied = { code: '42501' }
+    await expect(app.query('SELECT tidemark_log.pg_get_wal_records_info($1, pg_current_wal_lsn())', [at])).rejects.toMatchObject(
+      denied,
+    )
+    await expect(app.query("SELECT pg_read_file('PG_VERSION')")).rejects.toMatchObject(denied)
+  })
+
+  test('may be missing: then reads wait for all commits, and one line says what to do', async () => {
+    const { db, warnings } = await open('stranger')
+    const applied = () => parseLsn(db.status().find(({ node }) => node === 'replica-1')!.applied ?? '0/0')
+    await until(
+      async () => {
+        await outsider.query('INSERT INTO busy VALUES (1)')
+        const { at } = (await outsider.query('SELECT pg_current_wal_flush_lsn() AS at')).rows[0]
+        // The ladder does not wait. So it is not enough that the replica has the commit: a poll must have seen that.
+        await until(() => db.wake().then(() => applied() >= parseLsn(at)), 'the replica is known to have the commit', 20_000)
+        return countOf(db.pool, 'busy').then(() => last?.node === 'replica-1')
+      },
+      'the replica serves',
+      30_000,
+    )
+    await cluster.pause('replica-1')
+    await outsider.query('INSERT INTO busy VALUES (1)')
+    await expectCurrent(db, 'busy')
+    expect(warnings).toEqual([expect.stringContaining('npx --no tidemark grants --tables')])
+  })
+})

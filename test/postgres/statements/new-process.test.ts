@@ -1,0 +1,16 @@
+/** What can be seen only in a process that has used nothing yet. Each file in this folder has a process of its own. */
+import { hasSubscribers } from 'node:diagnostics_channel'
+import { expect, test } from 'vitest'
+import { ConfigurationError } from '../../../src/core/support/errors.js'
+import { tidemark } from '../../../src/engines/postgres/index.js'
+import { StatementCache } from '../../../src/engines/postgres/statement/statement-cache.js'
+
+test('statements cannot be analysed before the parser is loaded', () => {
+  expect(() => new StatementCache()).toThrow(ConfigurationError)
+})
+
+test('a database that cannot start leaves no event listeners behind', async () => {
+  const config = { primary: 'postgres://localhost/app', secret: 'a secret that is long enough', sessionCache: { maxSessions: 0 } }
+  await expect(tidemark(config)).rejects.toThrow(ConfigurationError)
+  expect(hasSubscribers('tidemark:read')).toBe(false)
+})
