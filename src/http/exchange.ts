@@ -32,6 +32,7 @@ import type { HeaderReader, HeaderWriter } from './protocol/headers.js'
 import { credentialFinder } from './request/credentials.js'
 import { HttpRequestFacts, isEventStream, mayWrite } from './request/request-facts.js'
 import { type RequestProblems, requestProblemsOf, type WatchedRequest } from './request/request-problems.js'
+import { findOnce } from './request/visitor-address.js'
 import { afterBody, isStreamed, withMutableHeaders } from './response/fetch-response.js'
 import { LateWrites } from './response/late-writes.js'
 import { ResponseTokens } from './response/response-tokens.js'
@@ -277,7 +278,8 @@ class RequestExchange<S extends HttpSession> implements Exchange<S> {
     const received = readTokens(request, header, cookies)
     const facts = new HttpRequestFacts(request, client, mount.credentialsOf(request, client.url), client.response)
     const user = userOf(client.user)
-    const session = db.session(received.tokens, { user, address: client.address, guarantee, ladder, request: facts })
+    const address = findOnce(client.address)
+    const session = db.session(received.tokens, { user, address, guarantee, ladder, request: facts })
     this.#facts = facts
     this.session = session
 
@@ -292,7 +294,7 @@ class RequestExchange<S extends HttpSession> implements Exchange<S> {
 
     this.#outer = client.isFromNetwork ? undefined : db.currentSession
     if (this.#outer !== undefined) this.#joinOuterRequest(this.#outer)
-    else this.#watched = { session, headers: request, facts, client, number: problems.begin(session) }
+    else this.#watched = { session, headers: request, facts, client, address, number: problems.begin(session) }
   }
 
   readonly apply = (response: HeaderWriter, status = 200, options?: ApplyOptions): void => {

@@ -4,8 +4,9 @@ import { Readable } from 'node:stream'
 import { createGzip } from 'node:zlib'
 import express from 'express'
 import Koa from 'koa'
-import { describe, expect, onTestFinished, test } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { memoryTokenStore } from '../../src/core/session/token-store.js'
+import { tokenExchange } from '../../src/http/exchange.js'
 import { readYourWrites } from '../../src/http/express.js'
 import * as onKoa from '../../src/http/koa.js'
 import { visitorAddress } from '../../src/http/request/visitor-address.js'
@@ -69,6 +70,37 @@ describe('the address of a visitor', () => {
     ['127.0.0.1', undefined, '127.0.0.1'],
   ])('with the peer %s and X-Forwarded-For %s is %s', (peer, forwarded, address) => {
     expect(visitorAddress(peer, new Headers(forwarded && { 'x-forwarded-for': forwarded }))).toBe(address)
+  })
+
+  test.each([
+    ['::1', 'loopback'],
+    ['0:0:0:0:0:0:0:1', 'loopback'],
+    ['::0001', 'loopback'],
+    ['::ffff:127.0.0.1', 'loopback'],
+    ['::FFFF:7f00:1', 'loopback'],
+    ['::ffff:a00:5', 'private'],
+    ['0:0:0:0:0:ffff:192.168.0.1', 'private'],
+    ['FD00:0000::1', 'private'],
+    ['fe80::1%eth0', 'private'],
+    ['::ffff:cb00:7109', 'public'],
+    ['fd::1', 'public'],
+  ])('treats %s as %s', (address, kind) => {
+    expect(visitorAddress(address, new Headers())).toBe(kind === 'private' ? undefined : address)
+
+    const forwarded = new Headers({ 'x-forwarded-for': `192.0.2.1, ${address}` })
+    expect(visitorAddress('10.0.0.5', forwarded)).toBe(kind === 'public' ? address : '192.0.2.1')
+  })
+
+  test.each(['192.0.2.1', undefined])('is looked up once per request if it is %s', async found => {
+    const db = new TestDatabase()
+    const address = vi.fn(() => found)
+    const { session, apply } = tokenExchange(db)(new Headers(), { method: 'POST', address })
+
+    await session.run(() => db.write())
+    apply(new Headers())
+
+    expect(session.caller).toBe(found === undefined ? session.author : `address ${found}`)
+    expect(address).toHaveBeenCalledTimes(1)
   })
 
   test.each([

@@ -12,7 +12,7 @@
 
 import { createHash } from 'node:crypto'
 import { type Events, publish } from '../../core/events/events.js'
-import type { Session, SessionOptions } from '../../core/session/session.js'
+import type { Session } from '../../core/session/session.js'
 import { RecentMap } from '../../core/support/recent-map.js'
 import { isTokenless } from '../../core/token/history.js'
 import { tokenName } from '../protocol/carrier.js'
@@ -44,7 +44,8 @@ export interface WatchedRequest {
   readonly session: Session
   readonly headers: HeaderReader
   readonly facts: HttpRequestFacts
-  readonly client: RequestLine & Pick<SessionOptions, 'address'>
+  readonly client: RequestLine
+  readonly address: () => string | undefined
   /** From {@link RequestProblems.begin}. */
   readonly number: number
 }
@@ -143,14 +144,9 @@ export function requestProblemsOf(db: object): RequestProblems {
 }
 
 /** The client's tokens. Without any, a hash of whatever tells it from other clients. */
-function fingerprintOf({ session, headers, facts, client: { address } }: WatchedRequest): string {
+function fingerprintOf({ session, headers, facts, address }: WatchedRequest): string {
   if (session.accepted.length > 0) return session.accepted.map(tokenName).join()
-  const person = session.user ??
-    facts.credentials ?? [
-      typeof address === 'function' ? address() : address,
-      headers.get('X-Forwarded-For'),
-      headers.get('Cookie'),
-    ]
+  const person = session.user ?? facts.credentials ?? [address(), headers.get('X-Forwarded-For'), headers.get('Cookie')]
   // A page of the same origin sends `Origin` only with its writes.
   const page = headers.get('Sec-Fetch-Site')?.endsWith('-site') ? headers.get('Origin') : null
   return createHash('sha256')

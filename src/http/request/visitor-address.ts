@@ -5,6 +5,7 @@
  * and time out in a backlog that a plain pool survives. A forged address only selects a queue, as a second real one would.
  */
 import { BlockList, isIP } from 'node:net'
+import type { SessionOptions } from '../../core/session/session.js'
 import type { HeaderReader } from '../protocol/headers.js'
 
 const LOOPBACK = subnets('127.0.0.0/8', '::1/128')
@@ -29,6 +30,17 @@ export function visitorAddress(peer: string | undefined, request: HeaderReader):
   // Each proxy appends its own peer. Entries before the last public one are the client's own claims.
   const hops = forwarded.split(',').slice(-MAX_HOPS)
   return hops.map(hop => hop.trim()).findLast(isPublic)
+}
+
+/** Calls `address` on first use and remembers the result. A session, each of its copies and `RequestProblems` all need it. */
+export function findOnce(address: SessionOptions['address']): () => string | undefined {
+  if (typeof address !== 'function') return () => address
+
+  let found: { readonly address: string | undefined } | undefined
+  return () => {
+    found ??= { address: address() }
+    return found.address
+  }
 }
 
 function isPublic(address: string): boolean {
