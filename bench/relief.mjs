@@ -8,12 +8,10 @@ import { median, rangeOf, round } from './measure.mjs'
 import { watchChildren } from './proxy/processes.mjs'
 import { PAGES_PER_SECOND, Pages, SCHEMA } from './relief/load.mjs'
 import { hasRedis } from './relief/redis.mjs'
-import { tables } from './relief/tables.mjs'
+import { MAIN_LAG_MS, tables } from './relief/tables.mjs'
 import { PIN_MS, PLAIN, REDIS, settingsFor, TIMER, WAYS } from './relief/ways.mjs'
 import { unsaturatedMs, watchBusy } from './saturation.mjs'
 
-/** The README quotes this lag. The others have one round, which keeps the run short. */
-const MAIN_LAG_MS = 30
 /** The last is longer than the pin. */
 export const LAGS = [0, MAIN_LAG_MS, 3_000]
 

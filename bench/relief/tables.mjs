@@ -1,6 +1,12 @@
 // Formats a result of `relief`.
 import { count, distinct, milliseconds, percent, table, withRange } from '../markdown.mjs'
 
+/**
+ * Only this lag has several rounds, which keeps the run short. In a single round the CPU's noise could look like a saving,
+ * so the other lags show no CPU.
+ */
+export const MAIN_LAG_MS = 30
+
 /** The ways that are not Tidemark's, and those of the library. */
 export const OTHERS = ['always the primary', 'a replica, unchecked', "Rails' rule", 'remote_apply']
 const LIBRARY = ['sessions', 'commit wait', 'latest']
@@ -13,21 +19,27 @@ export const labelOf = option => (OTHERS.includes(option) ? option : `Tidemark, 
 export const lagOf = ms => (ms === 0 ? 'no added lag' : `${ms < 1_000 ? `${ms} ms` : `${ms / 1_000} s`} lag`)
 
 const cpuOf = row => `${withRange(share => count(share * 100), row.primaryToPlain, row.primaryToPlainRange)} %`
-const times = row => [milliseconds(row.pageMs), milliseconds(row.writeMs)]
 const missed = row => `${count(row.missed)} of ${count(row.checked)}`
+
+const CPU_COLUMN = ["Primary's CPU", cpuOf]
+const COLUMNS = [
+  ['Reads on the replica', row => percent(row.replicaShare)],
+  ['Page, ms', row => milliseconds(row.pageMs)],
+  ['Write, ms', row => milliseconds(row.writeMs)],
+  ['Stale pages', missed],
+]
 
 /** One table for each lag. */
 export function tables({ rows }) {
-  const titles = ["Primary's CPU", 'Reads on the replica', 'Page, ms', 'Write, ms', 'Stale pages']
-  const lineOf = row => [row.option, cpuOf(row), percent(row.replicaShare), ...times(row), missed(row)]
-  const tableOf = lagMs => table([`With ${lagOf(lagMs)}`, ...titles], rows.filter(row => row.lagMs === lagMs).map(lineOf))
+  const tableOf = lagMs => {
+    const columns = lagMs === MAIN_LAG_MS ? [CPU_COLUMN, ...COLUMNS] : COLUMNS
+    const lines = rows.filter(row => row.lagMs === lagMs).map(row => [row.option, ...columns.map(([, cell]) => cell(row))])
+    return table([`With ${lagOf(lagMs)}`, ...columns.map(([title]) => title)], lines)
+  }
   return distinct(rows, 'lagMs').map(tableOf).join('\n\n')
 }
 
-/**
- * The README's table. The long lag has only one round, in which the CPU's noise could look like a saving,
- * so its columns show only counts of reads and pages.
- */
+/** The README's table, from the rows of two lags. */
 export function headline({ rows }) {
   const lags = distinct(rows, 'lagMs')
   const lines = HEADLINED.map(option => {
