@@ -6,7 +6,8 @@ const BENCHMARKS = {
   headline: () => import('./headline.mjs'),
   primary: () => import('./primary.mjs'),
   outage: () => import('./outage.mjs'),
-  overhead: engine => import(engine === 'mysql' ? './mysql-overhead.mjs' : './overhead.mjs'),
+  // `npm run bench` compiles this one from bench/overhead.
+  overhead: () => import('../.tmp/bench/overhead/run.js'),
   latest: () => import('./latest.mjs'),
   entries: () => import('./entries.mjs'),
   fleet: () => import('./fleet.mjs'),
@@ -30,10 +31,10 @@ Usage: npm run bench -- <benchmark> [options]
 
 Benchmarks:
   relief    How much of the primary's CPU each way to use a replica saves, and the writes that it misses (on Linux)
-  headline  The README's table: five rows of relief, with longer rounds (on Linux)
-  primary   The primary's CPU while no replica serves: in a dry run, and at 3 s lag (on Linux)
+  headline  Five rows of relief with longer rounds, in the form of the README's table (on Linux)
+  primary   The CPU that a process adds to the primary while no replica serves: in a dry run, and at 3 s lag (on Linux)
   outage    Write times, failed and stale pages while a replica is unhealthy, and in a switchover (on Linux)
-  overhead  What Tidemark costs over the driver's own pool
+  overhead  The CPU that Tidemark takes in Node, relative to the driver's own pool (on Linux)
   latest    The replicas' share of reads with the guarantee latest, under steady writes (on Linux)
   entries   The primary's CPU for the entries of commit wait, by its number of connections (on Linux)
   fleet     The primary's CPU for the polls and checks of each active process (on Linux)
@@ -108,9 +109,10 @@ for (const [option, names] of Object.entries(ONLY_FOR)) {
 }
 const rounds = wholeNumber('--rounds', values.rounds, 1, 100)
 const rate = wholeNumber('--rate', values.rate, 50, 10_000)
-const { run } = await BENCHMARKS[name](oneOf('--engine', values.engine, ['postgres', 'mysql']))
+const engine = oneOf('--engine', values.engine, ['postgres', 'mysql'])
+const { run } = await BENCHMARKS[name]()
 const progress = text => process.stderr.isTTY && process.stderr.write(`\r\x1b[K${text}`)
 const { quick, only } = values
-const { result, table } = await run({ quick, rounds, rate, only, progress })
+const { result, table } = await run({ quick, engine, rounds, rate, only, progress })
 progress('')
 console.log(values.json ? JSON.stringify(result) : table)

@@ -2,11 +2,10 @@
 // `node bench/page.mjs`. It prints the tables, too. To measure the results again first:
 //
 //   npm run --silent bench -- relief --json > docs/data/relief.json
-//   npm run --silent bench -- headline --json > docs/data/headline.json
 //   npm run --silent bench -- primary --json > docs/data/primary.json
 //   npm run --silent bench -- outage --json > docs/data/outage.json
-//   npm run --silent bench -- overhead --rounds 7 --json > docs/data/overhead.json
-//   npm run --silent bench -- overhead --engine mysql --rounds 7 --json > docs/data/overhead-mysql.json
+//   npm run --silent bench -- overhead --json > docs/data/overhead.json
+//   npm run --silent bench -- overhead --engine mysql --json > docs/data/overhead-mysql.json
 //   npm run --silent bench -- entries --json > docs/data/entries.json
 //   npm run --silent bench -- fleet --json > docs/data/fleet.json
 //   npm run --silent bench -- latest --json > docs/data/latest.json
@@ -28,8 +27,7 @@ const OUTAGE_IMAGE = '![The time of a write in each second, while a replica dies
 
 /** Each name is that of a file in docs/data, and of a block in docs/performance.md. */
 const TABLES = {
-  // The picture has the results without lag.
-  relief: ({ rows }) => reliefTables({ rows: rows.filter(({ lagMs }) => lagMs > 0) }),
+  relief: result => reliefTables(withLag(result)),
   primary,
   outage: result => `${OUTAGE_IMAGE}\n\n${outageTables(result)}`,
   overhead,
@@ -43,16 +41,27 @@ const TABLES = {
 
 const resultOf = name => JSON.parse(readFileSync(`data/${name}.json`, 'utf8'))
 
-/** The README's sentence: the least and the greatest of the overhead's rows. */
+/** The results without lag are only in the data file. */
+const withLag = result => ({ ...result, rows: result.rows.filter(({ lagMs }) => lagMs > 0) })
+
+/** The README's sentence: the range of the overhead's whole requests, and that of its other rows. */
 function cost({ ratios }) {
-  const all = Object.values(ratios).flatMap(results => Object.values(results).map(({ cpu }) => cpu.ratio))
-  const range = `${Math.min(...all).toFixed(1)} to ${Math.max(...all).toFixed(1)}`
-  return `In Node, Tidemark takes [${range} times the CPU](docs/performance.md#overhead) of a plain \`pg\` pool.`
+  const { request, requestWaiting, sequelize, ...statements } = ratios
+  const span = rows => {
+    const all = rows.flatMap(Object.values).map(({ cpu }) => cpu.ratio)
+    return `${Math.min(...all).toFixed(1)} to ${Math.max(...all).toFixed(1)} times`
+  }
+
+  const ofRequests = `[${span([request, requestWaiting, sequelize])} the CPU](docs/performance.md#overhead)`
+  return [
+    `In Node, a whole request takes ${ofRequests} that it takes with a plain \`pg\` pool.`,
+    `A bare statement or transaction takes ${span(Object.values(statements))} as much.`,
+  ].join('\n')
 }
 
 function headlineWithMethod(result) {
   const method = `CPU is the median and range of ${result.rounds} rounds of ${result.slotMs / 1_000} seconds`
-  return `${headline(result)}\n\n${method} ([all results](docs/data/headline.json)).`
+  return `${headline(result)}\n\n${method} ([all results](docs/data/relief.json)).`
 }
 
 function fill(page, name, text) {
@@ -64,7 +73,7 @@ for (const [name, format] of Object.entries(TABLES)) {
   const result = resultOf(name)
   fill('performance.md', name, `${format(result)}\n\n${where(result, `${name}.json`)}`)
 }
-fill('../README.md', 'relief', headlineWithMethod(resultOf('headline')))
+fill('../README.md', 'relief', headlineWithMethod(withLag(resultOf('relief'))))
 fill('../README.md', 'cost', cost(resultOf('overhead')))
-writeFileSync('pictures/relief.svg', reliefPicture(resultOf('relief')))
+writeFileSync('pictures/relief.svg', reliefPicture(withLag(resultOf('relief'))))
 writeFileSync('pictures/outage.svg', outagePicture(resultOf('outage')))

@@ -5,7 +5,7 @@
 import { startCluster } from '../dist/testing/index.js'
 import { atRate } from './latest/load.mjs'
 import { machine, postgresOf } from './machine.mjs'
-import { isChosen, median, round, spread } from './measure.mjs'
+import { isChosen, median, rangeOf, round, spread } from './measure.mjs'
 import { primary as tableOf } from './page/blocks.mjs'
 import { OTHER_TABLES, useOtherTables } from './primary/other-tables.mjs'
 import { watchAllChildren } from './proxy/processes.mjs'
@@ -113,11 +113,13 @@ async function measureRound(sites, rate, roundMs) {
   })
 }
 
-/** Each ratio is taken within a round. */
+/** Each ratio and difference is taken within a round. */
 function summary(samples, at) {
+  const addedUs = samples.map(sample => sample[at].us - sample[0].us)
   return {
     toPlain: spread(samples.map(sample => sample[at].us / sample[0].us)),
-    addedUs: round(median(samples.map(sample => sample[at].us - sample[0].us)), 0),
+    addedUs: round(median(addedUs), 0),
+    addedUsRange: rangeOf(addedUs, 0),
     primaryShare: round(median(samples.map(sample => sample[at].primaryShare)), 3),
   }
 }

@@ -1,8 +1,9 @@
 // Shows where the CPU time of one operation goes: the functions by their own time, in CPU microseconds per operation.
 // `npm run --silent build && node bench/profile.mjs (read|write|…) [raw]`
 import { Session } from 'node:inspector/promises'
-import { IN_FLIGHT, withPaths } from './cases.mjs'
-import { measured } from './measure.mjs'
+import { withPaths } from './cases.mjs'
+import { busily } from './latest/load.mjs'
+import { IN_FLIGHT } from './operations.mjs'
 
 const [name, which = 'tidemark'] = process.argv.slice(2)
 const WARM_UP_MS = 3_000
@@ -13,14 +14,14 @@ await withPaths(async paths => {
   const path = paths[name]
   if (path === undefined) throw new Error(`the paths are ${Object.keys(paths).join(', ')}`)
   const work = path[which === 'raw' ? 0 : 1]
-  await measured(work, IN_FLIGHT, WARM_UP_MS)
+  await cpuUsPerOperation(work, WARM_UP_MS)
 
   const inspector = new Session()
   inspector.connect()
   await inspector.post('Profiler.enable')
   await inspector.post('Profiler.setSamplingInterval', { interval: 200 })
   await inspector.post('Profiler.start')
-  const { cpuUs } = await measured(work, IN_FLIGHT, FOR_MS)
+  const cpuUs = await cpuUsPerOperation(work, FOR_MS)
   const { profile } = await inspector.post('Profiler.stop')
 
   console.log(`${name}, ${which}, ${IN_FLIGHT} in flight: ${cpuUs.toFixed(1)} µs of CPU each, all threads`)
@@ -28,6 +29,14 @@ await withPaths(async paths => {
     console.log(`${(share * cpuUs).toFixed(2).padStart(7)} ${(share * 100).toFixed(1).padStart(5)} %  ${frame}`)
   }
 })
+
+async function cpuUsPerOperation(work, forMs) {
+  const before = process.cpuUsage()
+  // Drops the rows, which would otherwise fill the heap.
+  const { length } = await busily(IN_FLIGHT, forMs, async () => void (await work()))
+  const { user, system } = process.cpuUsage(before)
+  return (user + system) / length
+}
 
 /** Returns `[frame, share]` of all samples that are not idle, the highest share first. */
 function selfTimes({ nodes, samples, timeDeltas }) {

@@ -1,5 +1,5 @@
 // Prints the calls of one warm operation on db.pool in order, with their source lines: `npm run trace -- read`. Any operation
-// of cases.mjs can be traced. `--all` adds the core's bookkeeping, and the helpers that call nothing else.
+// of operations.mjs can be traced. `--all` adds the core's bookkeeping, and the helpers that call nothing else.
 import { createHook } from 'node:async_hooks'
 import { register } from 'node:module'
 import { parseArgs } from 'node:util'

@@ -20,29 +20,30 @@ const PATHS = {
   triggerWrite: 'write to a table with a trigger',
 }
 
-/** `ratios`: for each path and number in flight, a result of `ratios()` in measure.mjs. */
+/** `ratios`: for each row and number in flight, a `Comparison` of overhead/comparison.ts. */
 export function overhead({ ratios }) {
-  const inFlight = Object.keys(Object.values(ratios)[0])
-  const cellsOf = ({ cpu, ...throughput }) => [
-    withRange(ratio, cpu.ratio, cpu),
-    Math.round(cpu.ownUs - cpu.baselineUs).toString(),
-    withRange(ratio, throughput.median, throughput),
+  const [inFlight] = Object.keys(Object.values(ratios)[0])
+  const cellsOf = ({ cpu, control, ...throughput }) => [
+    cpu.error === undefined ? withRange(ratio, cpu.ratio, cpu) : `${ratio(cpu.ratio)} ± ${ratio(cpu.error)}`,
+    count(cpu.ownUs - cpu.baselineUs),
+    ratio(throughput.median),
+    control === undefined ? 'none' : `${ratio(control.ratio)}${control.isOff ? ', off' : ''}`,
   ]
-  const tableOf = count =>
-    table(
-      [`Relative to the driver's pool, ${count} in flight`, 'CPU in Node', 'Added CPU, µs', 'Throughput'],
-      Object.entries(ratios).map(([path, results]) => [PATHS[path] ?? path, ...cellsOf(results[count])]),
-    )
-  return inFlight.map(tableOf).join('\n\n')
+  return table(
+    [`Relative to the driver's pool, ${inFlight} in flight`, 'CPU in Node', 'Added CPU, µs', 'Throughput', 'Control'],
+    Object.entries(ratios).map(([path, results]) => [PATHS[path] ?? path, ...cellsOf(results[inFlight])]),
+  )
 }
 
-export function primary({ rows }) {
+/** Not a ratio to the plain pool: at this rate the primary is nearly idle, so a small fixed cost would look large. */
+export function primary({ pagesPerSecond, rows }) {
+  const msPerSecond = usPerPage => (usPerPage * pagesPerSecond) / 1_000
   return table(
-    ['Relative to a plain pool', "Primary's CPU", 'Added CPU per page, µs', 'Reads on the primary'],
-    rows.map(({ mode, toPlain, addedUs, primaryShare }) => [
+    [`One process, ${count(pagesPerSecond)} pages per second`, 'Added CPU, ms per second', 'Of a core', 'Reads on the primary'],
+    rows.map(({ mode, addedUs, addedUsRange, primaryShare }) => [
       mode,
-      `${withRange(share => count(share * 100), toPlain.median, toPlain)} %`,
-      count(addedUs),
+      withRange(us => milliseconds(msPerSecond(us)), addedUs, addedUsRange),
+      percent(msPerSecond(addedUs) / 1_000, 1),
       percent(primaryShare),
     ]),
   )
@@ -62,7 +63,7 @@ export function entries({ rows }) {
 
 export function fleet({ rows }) {
   return table(
-    ['Server', 'Guarantee', "The primary's CPU for each process, ms a second"],
+    ['Server', 'Guarantee', "The primary's CPU for each process, ms per second"],
     rows.map(({ engine, guarantee, cpuMs, range }) => [engine, guarantee, withRange(milliseconds, cpuMs, range)]),
     2,
   )

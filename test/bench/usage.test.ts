@@ -13,13 +13,13 @@ function run(...args: string[]): Promise<{ readonly code: number; readonly stdou
   })
 }
 
-test.each([[['--help']], [['relief', '-h']]])('%j explains itself on stdout', async args => {
+test.concurrent.each([[['--help']], [['relief', '-h']]])('%j explains itself on stdout', async args => {
   const { code, stdout, stderr } = await run(...args)
   expect([code, stderr]).toEqual([0, ''])
   expect(stdout).toMatch(/Usage: npm run bench -- <benchmark>[\s\S]*relief[\s\S]*--quick/)
 })
 
-test.each([
+test.concurrent.each([
   [[], /expected one of relief, headline, primary/],
   [['fly'], /expected one of .*, not 'fly'/],
   [['toString'], /expected one of .*, not 'toString'/],

@@ -1,0 +1,19 @@
+/** One operation of operations.mjs: on a `pg` pool, or on `db.pool` in a new session. */
+import pg from 'pg'
+import { tidemark } from 'tidemark/postgres'
+import { OPERATIONS, POOL } from '../../operations.mjs'
+import { PLAIN } from '../protocol.js'
+import { AWAKE, args, SECRET, serveOperation } from './serve.js'
+
+type Operation = [server: string, run: (pool: Pick<pg.Pool, 'query' | 'connect'>) => Promise<unknown>]
+
+const { mode, operation, primary, replicas } = args
+const [server, run] = OPERATIONS[operation as keyof typeof OPERATIONS] as Operation
+
+if (mode === PLAIN) {
+  const pool = new pg.Pool({ ...POOL, connectionString: server === 'primary' ? primary : replicas[0] })
+  serveOperation(() => run(pool))
+} else {
+  const db = await tidemark({ primary, replicas, pool: POOL, secret: SECRET, waitForCatalog: true, ...AWAKE })
+  serveOperation(() => db.session().run(() => run(db.pool)), db)
+}
