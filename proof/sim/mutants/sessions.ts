@@ -74,7 +74,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     breaks: 'if the token store fails or does not know a user, the user counts as one without writes',
     edits: [
       {
-        file: 'src/core/session/session.js',
+        file: 'src/core/session/session-store.js',
         find: 'this.#isUnknownToStore = true;\n            this.#allowForUnstoredWrites();',
         replace: '',
       },

@@ -4,13 +4,13 @@
  * **Example.** Ann's request brings a token with LSN 80, and writes at 90. Its later reads need 90, and its response
  * brings a new token.
  *
- * **Read in this order:** `causal-history.ts`, `request-needs.ts`, this file, `token-store.ts`.
+ * **Read in this order:** `causal-history.ts`, `request-needs.ts`, this file, `session-store.ts`, `token-store.ts`.
  */
 
 import { DEFAULT_NAME, publish } from '../events/events.js'
 import type { Outcome } from '../events/outcome.js'
 import type { Caller } from '../fairness/fair-queue.js'
-import { MAX_OFFSET, Position } from '../position/position.js'
+import { Position } from '../position/position.js'
 import type { Ladder } from '../routing/ladder.js'
 import type { Author } from '../routing/session-cache.js'
 import type { WritePolicy } from '../routing/write-policy.js'
@@ -39,8 +39,8 @@ import { type ReadFacts, type ReadNeeds, readNeeds, type SessionFacts } from './
 import { ServedReads } from './served-reads.js'
 import { SessionNeeds } from './session-needs.js'
 import { SESSION_OPTIONS, type SessionOptions } from './session-options.js'
+import { SessionStore } from './session-store.js'
 import type { SharedBySessions } from './shared-by-sessions.js'
-import type { StoredPositions } from './stored-positions.js'
 import { type UserId, userOf } from './user-id.js'
 
 /** How far the clock of the host that reads a token may be ahead, without ending its late writes too early. */
@@ -76,8 +76,6 @@ export class Session {
   admitted: true | Promise<unknown> | undefined
   /** @internal Called when the session has got the position of a statement, also in a fork or in another service. See {@link wrote}. */
   onWrite: ((isWrite: boolean) => void) | undefined
-  /** @internal Resolves when the token store has the writes from before {@link identify}. `undefined`: nothing to wait for. */
-  storing: Promise<void> | undefined
   /** @internal Called when {@link storing} begins. The response must not leave before it has resolved. */
   onStoring: ((storing: Promise<void>) => void) | undefined
   /** @internal Whether the present work is not this session's, although it runs within `run`. Default: it always is. */
@@ -85,6 +83,8 @@ export class Session {
   /** @internal Where the session and its forks have read. No token carries it. */
   readonly bookmark: Bookmark
   readonly #context: SessionContext
+  /** `undefined`: the database has no token store. */
+  readonly #store: SessionStore | undefined
   #user: string | undefined
   #author: Author
   readonly #client: Pick<SessionOptions, 'address'>
@@ -95,21 +95,8 @@ export class Session {
   #coveredTokens: readonly ConsistencyToken[] | undefined
   /** The positions that the session began with. If they have changed since, the client needs a new token. */
   #received: History
-  /** Resolves when the token store has answered for this user. Reads wait for it. `undefined`: nothing to wait for. */
-  #lookupInFlight: Promise<void> | undefined
-  /** Asks the token store. A request defers that until a read needs the answer. A later answer only includes more. */
-  #deferredLookup: (() => Promise<void>) | undefined
-  /**
-   * The token store did not return the user's position. So this session stores the primary's position there, as soon
-   * as the primary has reported it.
-   */
-  #isUnknownToStore = false
   /** Whether this session has fetched the primary's position. That position includes all earlier writes of the user. */
   #hasPrimaryPosition = false
-  /** Whether a write without scopes has given the session a position that includes the store's. */
-  #coversStored = false
-  /** With a token store: includes the writes of this session and its forks, for a user who is identified later. */
-  #written = Position.zero
   /** The session of which this one is a fork. */
   readonly #origin: Session | undefined
   #ended = false
@@ -123,6 +110,7 @@ export class Session {
     this.causal = new CausalHistory(context.clock)
     this.needs = new SessionNeeds(context, options, origin?.needs)
     this.#context = context
+    this.#store = context.stored && new SessionStore(context.stored, this.causal, this.needs)
     this.#origin = origin
     this.bookmark = origin?.bookmark ?? new Bookmark()
 
@@ -169,7 +157,7 @@ export class Session {
     this.#coveredTokens = origin.#coveredTokens
 
     this.#shareLookup(origin)
-    if (origin.#deferredLookup === undefined) void this.startLookup()
+    if (!origin.#store?.hasDeferredLookup) void this.startLookup()
   }
 
   /** The user or tenant of this session, if that is known. */
@@ -305,27 +293,22 @@ export class Session {
     checkOptions('identify()', { user: id }, { user: SESSION_OPTIONS.user })
 
     if (id !== undefined && id !== this.#user) {
-      const storing = this.#storeEarlierWrites(id)
+      const storing = this.#store?.storeEarlierWrites(id, this)
       if (storing !== undefined) this.#holdResponse(storing)
       this.#setUser(id)
     }
     return this.storing ?? Promise.resolve()
   }
 
-  #storeEarlierWrites(user: string): Promise<void> | undefined {
-    const { stored } = this.#context
-    if (stored === undefined) return undefined
-
-    const lacksPosition = this.history.writes.entries.some(({ offset }) => offset === MAX_OFFSET)
-    if (lacksPosition) return this.latestPosition().then(latest => stored.raise(user, latest ?? this.#written))
-    return this.#written.isZero ? undefined : stored.raise(user, this.#written)
+  /** @internal Resolves when the token store has the writes from before {@link identify}. `undefined`: nothing to wait for. */
+  get storing(): Promise<void> | undefined {
+    return this.#store?.storing
   }
 
   #holdResponse(until: Promise<void>): void {
-    const storing = Promise.all([this.storing, until]).then(() => {
-      if (this.storing === storing) this.storing = undefined
-    })
-    this.storing = storing
+    if (this.#store === undefined) return
+
+    const storing = this.#store.addStoring(until)
     this.onStoring?.(storing)
     if (this.#origin !== undefined) this.#origin.#holdResponse(storing)
   }
@@ -442,8 +425,7 @@ export class Session {
    */
   token(): ConsistencyToken {
     // A job may not know the user, so it cannot make up for a lookup that this request has deferred.
-    const lacksStored = this.#deferredLookup !== undefined && !this.#coversStored
-    if (lacksStored) return this.clientToken(joinHistories(this.history, UNCERTAIN_HISTORY))
+    if (this.#store?.mayHaveLaterPosition) return this.clientToken(joinHistories(this.history, UNCERTAIN_HISTORY))
     return this.clientToken(this.causal.withExpired(this.causal.forToken))
   }
 
@@ -502,20 +484,17 @@ export class Session {
     this.causal.doubt()
 
     const after = change(before)
-    return after === before ? undefined : this.#store(after.without(before), before.without(after))
+    return after === before ? undefined : this.#settleInStore(after.without(before), before.without(after))
   }
 
   /** @internal Asks the token store once, and resolves when it has answered. `undefined`: nothing to wait for. Never rejects. */
   startLookup(): Promise<void> | undefined {
-    const start = this.#deferredLookup
-    this.#deferredLookup = undefined
-    if (start !== undefined) this.#lookupInFlight = start()
-    return this.#lookupInFlight
+    return this.#store?.startLookup()
   }
 
   /** @internal Whether the token store keeps the positions of this session's writes, for the user's other devices. */
   get isStored(): boolean {
-    return this.user !== undefined && this.#context.stored !== undefined
+    return this.user !== undefined && this.#store !== undefined
   }
 
   /**
@@ -525,19 +504,17 @@ export class Session {
    */
   wrote(position: Position, scopes?: readonly ScopeId[], isWrite = true): Promise<void> | undefined {
     this.causal.wrote(position, scopes)
-    this.#coversStored ||= !scopes?.length
+    this.#store?.noteOwnWrite(scopes)
     this.onWrite?.(isWrite)
     return this.#storeWrite(position)
   }
 
   /** An inner request may not know the user of the outer one, and a fork may be older than its origin's {@link identify}. */
   #storeWrite(position: Position, storedFor?: string): Promise<void> | undefined {
-    const { user } = this
-    const { stored } = this.#context
-    if (stored === undefined) return undefined
+    if (this.#store === undefined) return undefined
 
-    this.#written = this.#written.join(position)
-    const own = user === undefined || user === storedFor ? undefined : stored.raise(user, position)
+    const { user } = this
+    const own = this.#store.storeWrite(user === storedFor ? undefined : user, position)
 
     const parent = this.#outer ?? this.#origin
     if (parent === undefined) return own
@@ -555,7 +532,7 @@ export class Session {
     // The token store keeps all positions on the timeline that the primary writes now. None of them is a placeholder.
     // They may come from other devices, and be later than `position`.
     const left = Position.of(settled.entries.filter(({ lineage }) => position.offsetIn(lineage) === undefined))
-    if (!settled.isZero || this.#isUnknownToStore) void this.#store(position, left)
+    if (!settled.isZero || this.#store?.isUnknownToStore) void this.#settleInStore(position, left)
     return settled
   }
 
@@ -603,10 +580,9 @@ export class Session {
     this.causal.isUnsureOfRemote ||= this.#context.hasRegions === true && isUnsure
   }
 
-  #store(position: Position, settled: Position): Promise<void> | undefined {
+  #settleInStore(position: Position, settled: Position): Promise<void> | undefined {
     const { user } = this
-    const { stored } = this.#context
-    return stored === undefined || user === undefined ? undefined : stored.settle(user, position, settled)
+    return user === undefined ? undefined : this.#context.stored?.settle(user, position, settled)
   }
 
   /**
@@ -615,56 +591,18 @@ export class Session {
    * this user, or an answer of the primary, proves that no write is missing.
    */
   #withOtherDevices(brought: History, isCertain: boolean): History {
-    const { stored, clock } = this.#context
-    const history = withoutPastLateWrites(brought, clock)
+    const history = withoutPastLateWrites(brought, this.#context.clock)
     const user = this.#user
     if (user === undefined) return history
-    if (stored === undefined) return isCertain ? history : joinHistories(history, UNCERTAIN_HISTORY)
+    if (this.#store === undefined) return isCertain ? history : joinHistories(history, UNCERTAIN_HISTORY)
 
-    this.#deferredLookup = () => this.#lookUp(stored, user)
+    this.#store.deferLookup(user)
     if (this.needs.request === undefined) void this.startLookup()
     return history
   }
 
-  /** The store's answer to `other` is for this session, too. Beside another user's lookup, the primary's position stands in. */
   #shareLookup(other: Session): void {
-    const awaitsStore = other.#deferredLookup !== undefined || other.#lookupInFlight !== undefined
-    if (!awaitsStore) return
-
-    const looksUpAnotherUser = this.#deferredLookup !== undefined && other.user !== this.user
-    if (looksUpAnotherUser) this.causal.doubt()
-
-    this.#deferredLookup ??= async () => {
-      await other.startLookup()
-      const { grewAt, withoutFloor, isInDoubt } = other.causal
-      this.causal.joinAsOf(grewAt, withoutFloor ?? other.history, isInDoubt)
-      if (withoutFloor !== undefined) this.causal.addFloor(other.history)
-      this.#lookupInFlight = undefined
-    }
-  }
-
-  async #lookUp(stored: StoredPositions, user: string): Promise<void> {
-    const readingFloor = stored.floor()
-    const position = await stored.get(user)
-
-    if (position === undefined) {
-      // The store failed, or does not know the user any more. So the user may have written anywhere. A token of the
-      // client does not help: it may be older than what another device wrote.
-      this.#isUnknownToStore = true
-      this.#allowForUnstoredWrites()
-    } else {
-      const floor = await readingFloor
-      // Even a position that is not trusted may reveal a write that a failover has lost.
-      this.causal.joinAsOf(undefined, { ...EMPTY_HISTORY, writes: position })
-      this.causal.addFloor(floor === undefined ? UNCERTAIN_HISTORY : { ...EMPTY_HISTORY, writes: floor })
-    }
-    this.#lookupInFlight = undefined
-  }
-
-  /** With commit wait no read settles the session, and a floor keeps that uncertainty out of the client's token. */
-  #allowForUnstoredWrites(): void {
-    if (this.guarantee === 'commit-wait') this.causal.addFloor(UNCERTAIN_HISTORY)
-    else this.causal.doubt()
+    if (other.#store !== undefined) this.#store?.shareLookup(other.#store, other.user === this.user)
   }
 }
 
