@@ -25,7 +25,7 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
     ],
   ]),
   ...mutantsOf('src/proxy/client/router.ts', [
-    ['pinned-transaction-moves', 'canMove ? obstacleTo', 'true ? obstacleTo', pinned('with a locking clause')],
+    ['pinned-transaction-moves', 'canMove ? chooseDestination', 'true ? chooseDestination', pinned('with a locking clause')],
     [
       'read-overtakes',
       'if (isQuiet) return this.#toReplica',

@@ -17,13 +17,40 @@ export interface Obstacle {
   readonly words: string
 }
 
-export const because = (reason: PrimaryReason, words: string = PRIMARY_REASONS[reason]): Obstacle => ({ reason, words })
+/** A replica may run the request. */
+export interface ToReplica {
+  readonly kind: 'replica'
+  /** The settings that the request reads by name. */
+  readonly settings: readonly string[]
+}
 
+/** Only the primary may run the request. */
+export interface ToPrimary extends Obstacle {
+  readonly kind: 'primary'
+}
+
+/** The obstacle may disappear after a wait for the catalog. If the request does not wait, the primary runs it. */
+export interface Pending extends Obstacle {
+  readonly kind: 'pending'
+}
+
+export type Destination = ToReplica | Pending | ToPrimary
+
+export function because(reason: PrimaryReason, words: string = PRIMARY_REASONS[reason]): ToPrimary {
+  return { kind: 'primary', reason, words }
+}
+
+/** Most reads name no setting, and share this result. */
+const TO_REPLICA: ToReplica = { kind: 'replica', settings: [] }
 const NOT_UNDERSTOOD = because('not-understood', 'it was not understood')
 const OPEN_PORTAL = because('not-understood', 'its portal may stay open')
-export const PENDING = because('catalog-pending', 'its names are being looked up')
-/** Also the answer while the catalog is not certain: any table may have got a policy. */
-export const COMPUTED_NAME = because('connection-state', 'it may read a setting whose name is not known')
+const CATALOG_PENDING: Pending = { kind: 'pending', reason: 'catalog-pending', words: 'its names are being looked up' }
+/** Also the result while the catalog is not certain, because any table may have got a policy. */
+export const COMPUTED_NAME: Pending = {
+  kind: 'pending',
+  reason: 'connection-state',
+  words: 'it may read a setting whose name is not known',
+}
 
 /**
  * A read that can show no table has nothing to wait for, and as a rule costs the primary no more than a position
@@ -31,22 +58,19 @@ export const COMPUTED_NAME = because('connection-state', 'it may read a setting 
  */
 export const readsNoTable = ({ statement, reachesCode }: Classified): boolean => statement.relations.length === 0 && !reachesCode
 
-/**
- * Why the primary must run the request. If a replica may, returns the settings that the request reads by name. While
- * `state.settings` is not known, that answer is provisional.
- */
-export function obstacleTo(request: Request, client: Client): Obstacle | string[] {
+/** While `state.settings` is not known, the result `replica` is provisional. */
+export function chooseDestination(request: Request, client: Client): Destination {
   const prepares = onlyPrepares(request)
   const obstacle = connectionObstacle(client) ?? framingObstacle(request, prepares, client)
   if (obstacle !== undefined) return obstacle
 
-  const names = checkSteps(request, prepares, client)
-  if (!Array.isArray(names)) return names
+  const destination = checkSteps(request, prepares, client)
+  if (destination.kind !== 'replica') return destination
 
-  return sessionObstacle(client) ?? names
+  return sessionObstacle(client) ?? destination
 }
 
-function connectionObstacle({ context, servers }: Client): Obstacle | undefined {
+function connectionObstacle({ context, servers }: Client): ToPrimary | undefined {
   if (context.connector.isUnchecked(servers.primary!))
     return because('connection-state', 'its database user lacks permission to check a connection')
   if (servers.primary!.isPooled) return because('connection-state', 'it is behind a pooler')
@@ -54,14 +78,14 @@ function connectionObstacle({ context, servers }: Client): Obstacle | undefined 
 }
 
 /** `prepares`, here and below: the request only prepares statements, and runs none. */
-function framingObstacle(request: Request, prepares: boolean, client: Client): Obstacle | undefined {
+function framingObstacle(request: Request, prepares: boolean, client: Client): ToPrimary | undefined {
   if (prepares) return mayPrepareAway(request, client) ? undefined : NOT_UNDERSTOOD
   if (!isWhole(request)) return because('not-understood', 'the request did not end with Sync')
   return undefined
 }
 
 /** Returns the first obstacle in the steps, or else the settings that they read by name. */
-function checkSteps(request: Request, prepares: boolean, client: Client): Obstacle | string[] {
+function checkSteps(request: Request, prepares: boolean, client: Client): Destination {
   const { state, transaction } = client
   const names: string[] = []
   let readsTable = false
@@ -88,7 +112,7 @@ function checkSteps(request: Request, prepares: boolean, client: Client): Obstac
   if (!runsAllPortals(request)) return OPEN_PORTAL
   // A ping would make a deferred transaction begin on the primary.
   if (!readsTable && transaction.phase !== 'deferred') return because('no-table')
-  return names
+  return names.length === 0 ? TO_REPLICA : { kind: 'replica', settings: names }
 }
 
 function settingsReadBy({ readsSettings }: Classified, { state }: Client): Iterable<string> {
@@ -96,7 +120,7 @@ function settingsReadBy({ readsSettings }: Classified, { state }: Client): Itera
 }
 
 /** An obstacle in how the step uses prepared statements and portals. */
-function protocolObstacle(step: WireStep, request: Request, prepares: boolean, client: Client): Obstacle | undefined {
+function protocolObstacle(step: WireStep, request: Request, prepares: boolean, client: Client): ToPrimary | undefined {
   const { state, transaction } = client
   const { type, name, portal } = step
 
@@ -107,9 +131,9 @@ function protocolObstacle(step: WireStep, request: Request, prepares: boolean, c
 }
 
 /** An obstacle in the statement itself. */
-function statementObstacle(shape: Shape, { standby, isPending, statement, reason }: Classified): Obstacle | undefined {
+function statementObstacle(shape: Shape, { standby, isPending, statement, reason }: Classified): Pending | ToPrimary | undefined {
   if (shape.asksForServer) return because('primary-only', 'it asks about the server')
-  if (isPending) return PENDING
+  if (isPending) return CATALOG_PENDING
   if (standby) return undefined
 
   if (!reason) return NOT_UNDERSTOOD
@@ -124,7 +148,7 @@ function contextObstacle(
   shape: Shape,
   classified: Classified,
   client: Client,
-): Obstacle | undefined {
+): Pending | ToPrimary | undefined {
   const { state, transaction } = client
   const { statement, readsSettings, forced } = classified
 
@@ -139,7 +163,7 @@ function contextObstacle(
 }
 
 /** An obstacle to every read of the session. There is none while its settings are not known. */
-function sessionObstacle(client: Client): Obstacle | undefined {
+function sessionObstacle(client: Client): ToPrimary | undefined {
   const { state, transaction } = client
   const { settings } = state
   if (settings === undefined) return undefined

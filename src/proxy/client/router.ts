@@ -23,7 +23,7 @@ import * as wire from '../wire/index.js'
 import { FRONT, Refusal, STATUS } from '../wire/index.js'
 import { type Client, type Left, type Routed, UNDER_WAY } from './client.js'
 import { answerTo, leadingStatement, type Result, runLocally } from './local-answer.js'
-import { because, COMPUTED_NAME, type Obstacle, obstacleTo, PENDING } from './obstacle.js'
+import { because, chooseDestination, type Destination, type Obstacle, type Pending, type ToReplica } from './obstacle.js'
 import { onlyCloses, onlyPrepares, preparingSteps, withSync } from './preparation.js'
 import { type Fallback, noteOnPrimary, startsStatement } from './primary-request.js'
 import { askedGuarantee } from './read-scope.js'
@@ -145,13 +145,12 @@ export class Router {
 
   #chooseServer(request: Request, primary: ServerConnection, isQuiet: boolean, canMove: boolean, onPrimary: OnPrimary): Routed {
     const client = this.#client
-    // An array means no obstacle: it names the settings that the request reads. PENDING and COMPUTED_NAME may be temporary.
-    const obstacle = canMove ? obstacleTo(request, client) : IN_TRANSACTION
-    const isLasting = !Array.isArray(obstacle) && obstacle !== PENDING && obstacle !== COMPUTED_NAME
-    if (isLasting) return onPrimary(obstacle)
+    const destination = canMove ? chooseDestination(request, client) : IN_TRANSACTION
+    if (destination.kind === 'primary') return onPrimary(destination)
+    if (isQuiet) return this.#toReplica(request, primary, destination, onPrimary)
 
-    if (isQuiet) return this.#toReplica(request, primary, obstacle, onPrimary)
-    return Array.isArray(obstacle) || client.context.waitForCatalog ? request : onPrimary(obstacle)
+    const waitsUntilQuiet = destination.kind === 'replica' || client.context.waitForCatalog
+    return waitsUntilQuiet ? request : onPrimary(destination)
   }
 
   /** The client is about to see an error of the primary. */
@@ -246,36 +245,40 @@ export class Router {
     return length === request.length ? undefined : request.slice(length)
   }
 
-  #toReplica(request: Request, primary: ServerConnection, known: Obstacle | string[], onPrimary: OnPrimary): Routed {
+  #toReplica(request: Request, primary: ServerConnection, destination: ToReplica | Pending, onPrimary: OnPrimary): Routed {
     const { context, state } = this.#client
     this.#current = 'waiting'
-    const refreshing = Array.isArray(known) ? context.serverSettings.refresh(primary.node) : undefined
+    const isDecided = destination.kind === 'replica'
+    const refreshing = isDecided ? context.serverSettings.refresh(primary.node) : undefined
     state.noteReloads(context.serverSettings.reloadsOf(primary.node))
 
-    const canStart = Array.isArray(known) && refreshing === undefined && state.settings !== undefined && !primary.isClosed
+    const canStart = isDecided && refreshing === undefined && state.settings !== undefined && !primary.isClosed
     if (canStart) {
-      if (this.#startRead(request, primary, known, onPrimary)) context.shortWay.reads++
+      if (this.#startRead(request, primary, destination.settings, onPrimary)) context.shortWay.reads++
       return UNDER_WAY
     }
 
-    const resume = (found: Obstacle | string[] | Error) => this.#afterLearning(request, primary, found, onPrimary)
+    const resume = (found: Destination | Error) => this.#afterLearning(request, primary, found, onPrimary)
     return this.#learn(request, primary).then(resume, resume)
   }
 
-  #afterLearning(request: Request, primary: ServerConnection, found: Obstacle | string[] | Error, onPrimary: OnPrimary): Routed {
+  #afterLearning(request: Request, primary: ServerConnection, found: Destination | Error, onPrimary: OnPrimary): Routed {
     const { heartbeat, state } = this.#client
-    if (!Array.isArray(found)) return this.#afterWait(request, primary, found, () => onPrimary(found as Obstacle))
+    if (found instanceof Error || found.kind !== 'replica') {
+      // After an error, `#afterWait` does not call back.
+      return this.#afterWait(request, primary, found, () => onPrimary(found as Obstacle))
+    }
 
     const canStart = state.settings !== undefined && this.#current === 'waiting' && !primary.isClosed
     if (!canStart) return this.#afterWait(request, primary, NO_SETTINGS, () => onPrimary(NO_SETTINGS))
 
     heartbeat.noteActivity()
-    this.#startRead(request, primary, found, onPrimary)
+    this.#startRead(request, primary, found.settings, onPrimary)
     return UNDER_WAY
   }
 
   /** Returns as {@link ReplicaRead.start} does. `names`: the settings that the request reads. */
-  #startRead(request: Request, primary: ServerConnection, names: string[], onPrimary: OnPrimary): boolean {
+  #startRead(request: Request, primary: ServerConnection, names: readonly string[], onPrimary: OnPrimary): boolean {
     const client = this.#client
     const needs = { settings: client.state.settings!, names, codeChanges: client.state.catalog.codeChanges }
     this.#read = new ReplicaRead(client, request, needs, end => {
@@ -317,8 +320,8 @@ export class Router {
     }
   }
 
-  /** Waits for the catalog and the session's settings, and judges the request again. Rejects as `SessionState.ask` does. */
-  async #learn(request: Request, primary: ServerConnection): Promise<Obstacle | string[]> {
+  /** Waits for the catalog and the session's settings, and chooses the destination again. Rejects as `SessionState.ask` does. */
+  async #learn(request: Request, primary: ServerConnection): Promise<Destination> {
     const { context, state } = this.#client
     for (const { shape } of request) {
       // A read that replicas have served waits for a check of the catalog, as after an idle time.
@@ -326,16 +329,16 @@ export class Router {
       await state.catalog.classifier.ready(shape?.text, () => context.waitForCatalog, limitMs)
     }
 
-    let found = obstacleTo(request, this.#client)
-    if (!Array.isArray(found)) return found
+    let found = chooseDestination(request, this.#client)
+    if (found.kind !== 'replica') return found
 
     await context.serverSettings.refresh(primary.node)
     state.noteReloads(context.serverSettings.reloadsOf(primary.node))
 
     // With the search path, a name may turn out to read further settings.
-    for (let round = 0; round < 2 && Array.isArray(found) && state.settings === undefined; round++) {
+    for (let round = 0; round < 2 && found.kind === 'replica' && state.settings === undefined; round++) {
       await state.ask(primary)
-      found = obstacleTo(request, this.#client)
+      found = chooseDestination(request, this.#client)
     }
     return found
   }
