@@ -1,6 +1,9 @@
 /**
- * A pool of checked connections to one server. It follows the options of mysql2's pool. That pool itself cannot serve:
- * it hands out a connection before its check, and its reset erases what the application and Tidemark have set up.
+ * A pool of checked connections to one server, which follows the options of mysql2's pool. Tidemark cannot use that pool,
+ * because it hands out a connection before its check, and its reset erases what the application and Tidemark have set up.
+ *
+ * A connection is *pending* while it is being opened or reset, then *idle*, and then leased until its release. Requests
+ * wait in a queue, and each connection that becomes free goes to the oldest one.
  */
 
 import type { EventEmitter } from 'node:events'
@@ -17,10 +20,10 @@ import { Wire } from '../driver/wire.js'
 import type { Checked } from './check.js'
 import { type LeaseHome, PooledLease } from './lease.js'
 
-const CLOSE_MS = 30_000
+const CLOSE_GRACE_MS = 30_000
 const SWEEP_MS = 1_000
 /** A full server needs a moment to notice that a connection has closed. */
-const AGAIN_MS = 20
+const RETRY_MS = 20
 
 export interface ConnectionsContext extends Pick<LeaseHome, 'positionElsewhere'> {
   readonly driver: Driver
@@ -28,17 +31,17 @@ export interface ConnectionsContext extends Pick<LeaseHome, 'positionElsewhere'>
   readonly options: PoolOptions
   /** Gets `acquire` and `release`, as mysql2's pool emits them. `undefined`: the pool is for Tidemark's own use. */
   readonly events: EventEmitter | undefined
-  /** For a new connection and its check. */
+  /** Limits the time to open and check a new connection. */
   readonly deadlines: ConnectDeadlines
   /** How long a reset may take, or the wait for room on a full server. */
   readonly connectTimeoutMs: number
   /** How long a request may wait for a connection. */
   waitMs(): number
-  /** The server is full. Closes other connections to it, and returns whether there were any. */
+  /** Called when the server has too many connections. Closes Tidemark's other ones, and returns whether there were any. */
   makeRoom(): boolean
   /** `hold`: see `EarlyConnection`. */
   check(wire: Wire, hold?: Promise<void>): Promise<Checked>
-  /** Whether the connection still leads to the server's present life and role. */
+  /** Whether the connection still leads to the server's current incarnation and role. */
   isCurrent(checked: Checked): boolean
 }
 
@@ -51,11 +54,11 @@ export class Connections implements LeaseHome {
   readonly #context: ConnectionsContext
   readonly #wires = new Set<Wire>()
   readonly #leases = new Set<PooledLease>()
-  /** The one that was used last is at the end. */
+  /** The most recently used connection is at the end. */
   #idle: PooledLease[] = []
   readonly #waiters = new Set<Waiter>()
-  /** Connections that will be free soon: they are being opened or reset. */
-  readonly #coming = new Set<Wire>()
+  /** Connections that will be free soon, because they are being opened or reset. */
+  readonly #pending = new Set<Wire>()
   readonly #early = new EarlyConnection()
   #sweep: Timer | undefined
   #closed: Promise<void> | undefined
@@ -78,9 +81,9 @@ export class Connections implements LeaseHome {
     return this.#waiters.size
   }
 
-  /** The requests that must wait for a release. */
+  /** The number of requests that must wait for a release. */
   get queued(): number {
-    return Math.max(0, this.#waiters.size - this.#coming.size)
+    return Math.max(0, this.#waiters.size - this.#pending.size)
   }
 
   /** Whether one more request would get a connection without waiting for a release. */
@@ -89,7 +92,7 @@ export class Connections implements LeaseHome {
   }
 
   get freeCount(): number {
-    return this.#idle.length + this.#coming.size + this.limit - this.#wires.size - this.#waiters.size
+    return this.#idle.length + this.#pending.size + this.limit - this.#wires.size - this.#waiters.size
   }
 
   /** Opens a connection for the first request of a waking process, if the pool has none. */
@@ -98,12 +101,16 @@ export class Connections implements LeaseHome {
     if (hold !== undefined) void this.#openOne(hold)
   }
 
+  /** Returns an idle connection, if there is one. Closes or resets the unfit ones that it finds first. */
   take(): PooledLease | undefined {
     this.#early.noteRequest()
+
     for (let lease = this.#idle.pop(); lease !== undefined; lease = this.#idle.pop()) {
-      if (lease.wire.isBroken || !this.#context.isCurrent(lease.checked)) this.#end(lease)
-      else if (lease.hasState) this.#clean(lease)
-      else {
+      if (lease.wire.isBroken || !this.#context.isCurrent(lease.checked)) {
+        this.#end(lease)
+      } else if (lease.hasState) {
+        this.#reset(lease)
+      } else {
         this.#context.events?.emit('acquire', lease.connection)
         return lease
       }
@@ -114,131 +121,170 @@ export class Connections implements LeaseHome {
   /** Calls back once, with a connection or with an error, unless the request is withdrawn. */
   acquire(callback: Waiter): Withdraw | undefined {
     const lease = this.take()
-    if (lease !== undefined) return void callback(undefined, lease)
-    if (this.#closed !== undefined) return void callback(new Error('Pool is closed.'), undefined)
+    if (lease === undefined && this.#closed === undefined) return this.#enqueue(callback)
+
+    if (lease === undefined) callback(poolClosed(), undefined)
+    else callback(undefined, lease)
+    return undefined
+  }
+
+  /** Makes a request wait until a connection is free, or until its timeout. */
+  #enqueue(callback: Waiter): Withdraw {
     const withdraw = () => {
       timer.cancel()
       this.#waiters.delete(waiter)
     }
-    const waiter: Waiter = (error, given) => {
-      // A listener of `acquire` may have aborted the request.
-      if (!this.#waiters.has(waiter)) return given?.release()
+    const waiter: Waiter = (error, lease) => {
+      // A listener of the `acquire` event may have aborted the request.
+      if (!this.#waiters.has(waiter)) return lease?.release()
       withdraw()
-      callback(error, given)
+      callback(error, lease)
     }
+
     const timer = this.#context.clock.setTimer(() => waiter(timedOut(), undefined), this.#context.waitMs(), { keepAlive: true })
     this.#waiters.add(waiter)
-    this.#open()
+    this.#openForWaiters()
     return withdraw
   }
 
-  giveBack(lease: PooledLease, discard: boolean): void {
+  /** Takes a connection back from its user. `discard` closes it at once. */
+  release(lease: PooledLease, discard: boolean): void {
     this.#context.events?.emit('release', lease.connection)
     if (this.#context.options.resetOnRelease) lease.leavesState()
-    if (discard || lease.wire.isBroken || lease.isOutdated || this.#closed !== undefined) this.#end(lease, discard)
-    else if (lease.isClean) this.#offer(lease)
-    else this.#clean(lease)
+
+    const mustEnd = discard || lease.wire.isBroken || lease.isOutdated || this.#closed !== undefined
+    if (mustEnd) this.#end(lease, discard)
+    else if (lease.isClean) this.#makeAvailable(lease)
+    else this.#reset(lease)
+
     this.onGivenBack()
   }
 
   /** Resets each connection before its next lease. */
   resetAll(): void {
     for (const lease of this.#leases) lease.leavesState()
-    for (const lease of this.#idle.splice(0)) this.#clean(lease)
+    for (const lease of this.#idle.splice(0)) this.#reset(lease)
   }
 
-  /** Closes the free connections. The others are closed at their release. */
+  /** Closes the idle connections now, and the others when they are released. */
   endAll(): void {
-    for (const lease of this.#leases) if (!this.#idle.includes(lease)) lease.wire.isBroken = true
+    for (const lease of this.#leases) {
+      if (!this.#idle.includes(lease)) lease.wire.isBroken = true
+    }
     for (const lease of this.#idle.splice(0)) this.#end(lease)
   }
 
-  /** Running statements have `withinMs` to end. */
-  close(withinMs = CLOSE_MS): Promise<void> {
+  /** Closes all connections. Running statements have `withinMs` to finish, and are then cut off. */
+  close(withinMs = CLOSE_GRACE_MS): Promise<void> {
     this.#closed ??= this.#shutDown(withinMs)
     return this.#closed
   }
 
   async #shutDown(withinMs: number): Promise<void> {
     this.#sweep?.cancel()
-    for (const waiter of this.#waiters) waiter(new Error('Pool is closed.'), undefined)
+    for (const waiter of this.#waiters) waiter(poolClosed(), undefined)
     for (const lease of this.#idle.splice(0)) this.#end(lease)
+
     const wires = [...this.#wires]
-    for (const wire of this.#coming) wire.cut()
+    for (const wire of this.#pending) wire.cut()
     await settleWithin(this.#context.clock, withinMs, () => Promise.all(wires.map(wire => wire.closed)))
     for (const wire of wires) wire.cut()
   }
 
   /** Opens as many connections as the waiting requests need, within the limit. */
-  #open(): void {
-    while (this.#coming.size < this.#waiters.size && this.#wires.size < this.limit) inBackground(() => void this.#openOne())
+  #openForWaiters(): void {
+    while (this.#pending.size < this.#waiters.size && this.#wires.size < this.limit) inBackground(() => void this.#openOne())
   }
 
+  /** Opens and checks a connection, which then goes to the oldest waiting request. */
   async #openOne(hold?: Promise<void>): Promise<void> {
-    const { driver, options, check, clock, connectTimeoutMs, makeRoom } = this.#context
+    const { driver, options, check } = this.#context
+
     let wire: Wire
     try {
       wire = new Wire(driver, options)
     } catch (error) {
-      return [...this.#waiters].at(-1)?.(error, undefined)
+      // The driver has refused the options. Failing the newest request also ends the loop in `#openForWaiters`.
+      const newest = [...this.#waiters].at(-1)
+      return newest?.(error, undefined)
     }
+
     this.#wires.add(wire)
     try {
-      const checked = await this.#comes(wire, true, () => wire.opened().then(() => check(wire, hold)))
+      const checked = await this.#withDeadline(wire, 'open', () => wire.opened().then(() => check(wire, hold)))
       const lease = new PooledLease(wire, checked, this)
       this.#leases.add(lease)
-      void wire.closed.then(() => this.#forget(lease))
-      this.#offer(lease)
+      void wire.closed.then(() => this.#remove(lease))
+      this.#makeAvailable(lease)
     } catch (error) {
       wire.cut()
       this.#wires.delete(wire)
-      if (this.#waiters.size <= this.#coming.size) return
-      const waiter = this.#waiters.values().next().value!
-      const fail = () => {
-        waiter(error, undefined)
-        this.#open()
-      }
-      // Tidemark's own connections count towards the server's limits. So a request waits for a release, or for their end.
-      const hasMadeRoom = isFull(error) && this.#leases.size + this.#coming.size === 0 && makeRoom()
-      if (hasMadeRoom) clock.setTimer(() => this.#open(), AGAIN_MS)
-      if (hasMadeRoom || (isFull(error) && this.#leases.size + this.#coming.size > 0)) clock.setTimer(fail, connectTimeoutMs)
-      else fail()
+      this.#onOpenFailed(error)
     }
   }
 
-  /** Counts the connection as coming until `work` settles. At the deadline it is cut, which ends `work`. */
-  async #comes<T>(wire: Wire, isNew: boolean, work: () => Promise<T>): Promise<T> {
+  /** Fails the oldest request, unless the pending connections are enough for all requests. */
+  #onOpenFailed(error: unknown): void {
+    const { clock, connectTimeoutMs, makeRoom } = this.#context
+    const [oldest] = this.#waiters
+    if (oldest === undefined || this.#waiters.size <= this.#pending.size) return
+
+    const fail = () => {
+      oldest(error, undefined)
+      this.#openForWaiters()
+    }
+
+    // Tidemark's own connections count towards the server's limit. If this pool has none to wait for, they make room.
+    const hasMadeRoom = isFull(error) && !this.#hasConnections && makeRoom()
+    if (hasMadeRoom) clock.setTimer(() => this.#openForWaiters(), RETRY_MS)
+
+    const mayGetConnection = hasMadeRoom || (isFull(error) && this.#hasConnections)
+    if (mayGetConnection) clock.setTimer(fail, connectTimeoutMs)
+    else fail()
+  }
+
+  get #hasConnections(): boolean {
+    return this.#leases.size + this.#pending.size > 0
+  }
+
+  /** Counts the connection as pending until `work` settles. At the deadline the connection is cut, which ends `work`. */
+  async #withDeadline<T>(wire: Wire, purpose: 'open' | 'reset', work: () => Promise<T>): Promise<T> {
     const { clock, connectTimeoutMs, deadlines } = this.#context
-    const late = () => wire.cut(Object.assign(new Error('connect ETIMEDOUT'), { code: 'ETIMEDOUT' }))
-    const timer = isNew ? deadlines.forOpening(late) : clock.setTimer(late, connectTimeoutMs)
-    this.#coming.add(wire)
+    const onLate = () => wire.cut(Object.assign(new Error('connect ETIMEDOUT'), { code: 'ETIMEDOUT' }))
+    const timer = purpose === 'open' ? deadlines.forOpening(onLate) : clock.setTimer(onLate, connectTimeoutMs)
+
+    this.#pending.add(wire)
     try {
       return await work()
     } finally {
-      this.#coming.delete(wire)
+      this.#pending.delete(wire)
       timer.cancel()
     }
   }
 
-  #clean(lease: PooledLease): void {
+  /** Clears the last user's state in the background. If that fails, the connection is closed. */
+  #reset(lease: PooledLease): void {
     inBackground(() =>
-      this.#comes(lease.wire, false, () => lease.clean()).then(
-        isClean => (isClean ? this.#offer(lease) : this.#end(lease)),
+      this.#withDeadline(lease.wire, 'reset', () => lease.clean()).then(
+        isClean => (isClean ? this.#makeAvailable(lease) : this.#end(lease)),
         () => this.#end(lease, true),
       ),
     )
   }
 
-  #offer(lease: PooledLease): void {
+  /** Adds a connection to the idle ones, and serves the waiting requests in their order. */
+  #makeAvailable(lease: PooledLease): void {
     const { clock } = this.#context
     lease.freeSince = clock.now()
     if (this.#closed !== undefined) this.#end(lease)
     else this.#idle.push(lease)
+
     for (const waiter of this.#waiters) {
       const free = this.take()
       if (free === undefined) break
       waiter(undefined, free)
     }
+
     if (this.#idle.length > 0) this.#sweep ??= clock.setTimer(() => this.#endUnused(), SWEEP_MS)
   }
 
@@ -247,23 +293,35 @@ export class Connections implements LeaseHome {
     const { clock, options, events } = this.#context
     const { maxIdle = this.limit, idleTimeout = 60_000 } = options
     if (maxIdle >= this.limit && events !== undefined) return
-    const isUnused = () => this.#idle.length > maxIdle || clock.now() - this.#idle[0]!.freeSince > idleTimeout
-    while (this.#idle.length > 0 && isUnused()) this.#end(this.#idle.shift()!)
+
+    for (let oldest = this.#idle[0]; oldest !== undefined; oldest = this.#idle[0]) {
+      const isUnused = this.#idle.length > maxIdle || clock.now() - oldest.freeSince > idleTimeout
+      if (!isUnused) break
+      this.#idle.shift()
+      this.#end(oldest)
+    }
+
     this.#sweep = this.#idle.length > 0 ? clock.setTimer(() => this.#endUnused(), SWEEP_MS) : undefined
   }
 
   #end(lease: PooledLease, atOnce = false): void {
     if (atOnce) lease.wire.cut()
     else lease.wire.end()
-    this.#forget(lease)
+    this.#remove(lease)
   }
 
-  #forget(lease: PooledLease): void {
+  /** Frees the slot of a connection that is closed or closing. May be called again for the same one. */
+  #remove(lease: PooledLease): void {
     this.#leases.delete(lease)
     this.#wires.delete(lease.wire)
     this.#idle = this.#idle.filter(each => each !== lease)
-    this.#open()
+    this.#openForWaiters()
   }
+}
+
+/** The message is that of mysql2's pool. */
+function poolClosed(): Error {
+  return new Error('Pool is closed.')
 }
 
 export function timedOut(): PoolError {

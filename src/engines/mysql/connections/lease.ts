@@ -45,7 +45,7 @@ export interface Lease extends EngineLease {
 
 /** What a lease needs of its pool. */
 export interface LeaseHome {
-  giveBack(lease: PooledLease, discard: boolean): void
+  release(lease: PooledLease, discard: boolean): void
   /** Asks the same life of the same server as `position` does. Rejects if there is no other connection to it. */
   positionElsewhere(incarnation: string): Promise<Position | undefined>
 }
@@ -194,7 +194,7 @@ export class PooledLease implements Lease {
 
   release(discard = false): void {
     this.#traces.released()
-    this.#home.giveBack(this, discard)
+    this.#home.release(this, discard)
   }
 
   /** If the server refuses the statement, a reset does the same. It must not erase what the user has done since. */

@@ -75,7 +75,7 @@ export interface Tag {
 /** The connections of one server, to which a lease belongs. */
 interface Home {
   check(connection: Connection): Promise<Tag>
-  giveBack(lease: PooledLease, discard: boolean): void
+  release(lease: PooledLease, discard: boolean): void
 }
 
 export class PooledLease implements Lease {
@@ -139,7 +139,7 @@ export class PooledLease implements Lease {
     // closes it.
     if (!discard && this.#pipelined !== undefined) setPipelined(this.connection, this.#pipelined)
     this.#pipelined = undefined
-    this.#home.giveBack(this, discard || this.isSpoiled)
+    this.#home.release(this, discard || this.isSpoiled)
   }
 }
 

@@ -42,30 +42,30 @@ export class Resets {
 
   /**
    * Clears the state that the last caller left on the connection: settings, locks, temporary tables. Then calls
-   * `giveBack`, and lets the waiting caller go on.
+   * `release`, and lets the waiting caller go on.
    *
-   * `giveBack` must close the connection if it was not reset. That is so if the reset fails or takes too long, or if
+   * `release` must close the connection if it was not reset. That is so if the reset fails or takes too long, or if
    * the application's set-up cannot be repeated. It is also so if a transaction is open through a pooler that is not
    * known to be in session mode: the pooler then discards that session.
    */
-  begin(lease: PooledLease, giveBack: (isReset: boolean) => void): void {
+  begin(lease: PooledLease, release: (isReset: boolean) => void): void {
     const { connection, tag, isReset: hasTravelled } = lease
     lease.isReset = false
     const mayShareSession = tag.pooler !== undefined && tag.pooler.mode !== 'session'
     if (!this.#setUps.canRepeat || (mayShareSession && connection.getTransactionStatus?.() !== 'I')) {
-      giveBack(false)
+      release(false)
       return
     }
     if (hasTravelled && this.#setUps.isEmpty) {
       renewClient(connection)
-      giveBack(true)
+      release(true)
       return
     }
     const reset = settleWithin(this.#clock, this.#timeoutMs, () => this.#renew(lease, hasTravelled)).then(result => {
       const isReset = 'value' in result && result.value
       if (!('value' in result)) destroy(connection)
       this.#running.delete(reset)
-      giveBack(isReset)
+      release(isReset)
       this.endWait()
     })
     this.#running.add(reset)
