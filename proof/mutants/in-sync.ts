@@ -21,7 +21,7 @@ export const IN_SYNC_MUTANTS: readonly SourceMutant[] = [
     ],
     [
       'refused-writer-is-blind',
-      'void this.#readWithoutShowing(primary)',
+      'void this.#readWithoutPublishing(primary)',
       '',
       [
         'test/engines/in-sync.long.test.ts',

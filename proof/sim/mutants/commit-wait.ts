@@ -27,8 +27,8 @@ export const COMMIT_WAIT_MUTANTS: readonly Mutant[] = [
   ),
   mutant('ages-from-the-answer', 'the age of a position counts from its arrival, and not from the query', {
     file: READER,
-    find: 'incarnations }, sent }',
-    replace: 'incarnations }, sent: momentOf(this.#context.clock) }',
+    find: 'incarnations },\n                sent,',
+    replace: 'incarnations }, sent: momentOf(this.#context.clock),',
   }),
   mutant('ignores-restarts', 'a position from before the restart of a replica counts for its new incarnation', {
     file: 'src/core/routing/fence.js',
@@ -52,12 +52,12 @@ export const COMMIT_WAIT_MUTANTS: readonly Mutant[] = [
   }),
   mutant('skips-unreachable-replicas', 'a writer does not wait for a replica that it cannot reach', {
     file: 'src/core/commit-wait/awaited-replicas.js',
-    find: '#each(holds) {',
-    replace: '#each(given) { const holds = node => !node.usable || given(node);',
+    find: '#everyAwaited(holds) {',
+    replace: '#everyAwaited(given) { const holds = node => !node.usable || given(node);',
   }),
   mutant('ends-with-the-waiting-room', 'a hold ends when the waiting room is full or closed', {
     file: WRITER,
     find: 'if (!reached)',
-    replace: 'if (!reached && (isInVain || position === undefined))',
+    replace: 'if (!reached && (mustWaitOutBound || position === undefined))',
   }),
 ]

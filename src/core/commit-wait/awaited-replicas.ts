@@ -20,17 +20,17 @@ export class AwaitedReplicas implements Target {
   }
 
   get isEmpty(): boolean {
-    return this.#each(node => node === this.#cluster.primary)
+    return this.#everyAwaited(node => node === this.#cluster.primary)
   }
 
   /** Whether polls can prove that every awaited replica has a commit. */
-  get canBeSeen(): boolean {
-    return this.#each(isSeen)
+  get isObservable(): boolean {
+    return this.#everyAwaited(canBePolled)
   }
 
   /** The names of the configured replicas that the write does not wait for. */
   get skipped(): string[] {
-    return this.#names(node => !this.includes(node))
+    return this.#replicaNames(node => !this.includes(node))
   }
 
   includes(node: Node): boolean {
@@ -38,25 +38,30 @@ export class AwaitedReplicas implements Target {
   }
 
   reached(cluster: Cluster, lineage: string, offset: bigint): boolean {
-    return this.#each(node => hasPosition(node, cluster, lineage, offset))
+    return this.#everyAwaited(node => hasPosition(node, cluster, lineage, offset))
   }
 
   /** The names of the replicas that have made the write wait for the whole bound. */
   lacking(position: Position | undefined): string[] {
     const lacks = (node: Node) =>
       position?.entries.some(({ lineage, offset }) => !hasPosition(node, this.#cluster, lineage, offset))
-    return this.#names(node => this.includes(node) && (!isSeen(node) || lacks(node) === true))
+    return this.#replicaNames(node => this.includes(node) && (!canBePolled(node) || lacks(node) === true))
   }
 
-  #each(holds: (node: Node) => boolean): boolean {
+  /** False if a key matches no server that this process knows, because nothing can be proven about that replica. */
+  #everyAwaited(holds: (node: Node) => boolean): boolean {
     const { nodes } = this.#cluster
+
     if (this.#wait.everyNode && !nodes.every(holds)) return false
     return this.#wait.waitsFor.every(key => nodes.some(node => this.#choice.keyOf(node) === key && holds(node)))
   }
 
-  #names(isMeant: (node: Node) => boolean): string[] {
-    return this.#cluster.nodes.filter(node => node !== this.#cluster.primary && isMeant(node)).map(({ id }) => id)
+  #replicaNames(matches: (node: Node) => boolean): string[] {
+    return this.#cluster.nodes.filter(node => node !== this.#cluster.primary && matches(node)).map(({ id }) => id)
   }
 }
 
-const isSeen = ({ usable, balanced }: Node) => usable && !balanced
+/** A poll of a balanced address reaches only one of its servers. */
+function canBePolled({ usable, balanced }: Node): boolean {
+  return usable && !balanced
+}

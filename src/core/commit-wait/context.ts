@@ -1,4 +1,4 @@
-/** What commit wait uses of the rest of the core. */
+/** The parts of the core that commit wait depends on. */
 import type { Cluster } from '../cluster/cluster.js'
 import type { Monitor } from '../cluster/monitor.js'
 import type { FencePosition } from '../routing/fence.js'
@@ -15,12 +15,13 @@ export interface CommitWaitContext {
   readonly latestByTable?: boolean | undefined
 }
 
-/** Asks the primary for its position. `latest/position-queries.ts` implements it. */
+/** Queries the primary's position. `latest/position-queries.ts` implements it. */
 export interface PrimaryPositions {
-  /** Gets the answer to the next query that is sent. */
+  /** Receives the result of the next query that is sent. */
   readonly upcoming: Ceiling
   readonly askedAt: number
   readonly isAsking: boolean
+  /** Called when a query is sent. The function that it returns is called with the result. */
   onSend: (() => (position: FencePosition, connection: object | undefined) => void) | undefined
   ask(): Promise<Ceiling['position']>
 }

@@ -1,7 +1,7 @@
-/** The entry that each process with commit wait shows on the primary, and its text. `in-sync.ts` has the rules. */
+/** The entry that each process with commit wait publishes on the primary, and its text. `in-sync.ts` has the rules. */
 import { createHash } from 'node:crypto'
 
-/** Durations of one process count this much longer, because its clock may run faster than another's. */
+/** A process extends its waits by this fraction, because its clock may run faster than another process's. */
 export const CLOCK_MARGIN = 0.05
 /** A reader relies on the entries that it has read for this long. All releases must agree on it. */
 export const LEASE_MS = 2_000
@@ -12,7 +12,7 @@ export const EXPIRY_MS = 5_000
 
 /** Stands for every server, known or not. No writer can see that all of them have a commit, so it waits for the bound. */
 export const ALL_SERVERS = '****'
-/** So many servers fit into the 63 bytes of an `application_name`. */
+/** This many servers fit into the 63 bytes of an `application_name`. */
 export const MAX_SERVERS = 11
 export const ENTRY_PREFIX = 'tidemark cw '
 
@@ -24,16 +24,16 @@ export interface Entry {
   readonly readsFrom: readonly string[]
 }
 
-/** An entry as the primary shows it. Any client can forge one. */
+/** An entry as it is read from the primary. Any client can forge one. */
 export interface ShownEntry {
   readonly text: string
-  /** Names a connection that shows it, for the operator. */
+  /** Names a connection that publishes it, for the operator. */
   readonly by: string
 }
 
 export interface OtherEntry extends Entry {
   readonly by: string
-  /** Set for release 0.2.0, which reads no entries: the number of its servers, with the primary. */
+  /** Set for release 0.2.0, which reads no entries: the number of its servers, including the primary. */
   readonly oldServers?: number
 }
 
@@ -65,7 +65,8 @@ export interface EntryBoard<N> {
 
 const TEXT = new RegExp(`^${ENTRY_PREFIX}(\\d{1,5}) ((?:[\\w*-]{4})*)/((?:[\\w*-]{4})*)$`)
 const OLD_TEXT = /^tidemark commit wait (\d{1,5}) ms, (\d{1,4}) servers, \d{1,4}$/
-const [MIN_BOUND_MS, MAX_BOUND_MS] = [10, 10_000]
+const MIN_BOUND_MS = 10
+const MAX_BOUND_MS = 10_000
 
 /**
  * A replica's key is a hash of its incarnation, because names and addresses differ between processes. Two incarnations share
@@ -77,23 +78,34 @@ export function keyOf(server: string): string {
 
 /** The bound, the keys that the process reads from, a slash, and the keys that it only waits for. */
 export function textOf({ boundMs, waitsFor, readsFrom }: Entry): string {
-  return `${ENTRY_PREFIX}${boundMs} ${readsFrom.join('')}/${waitsFor.filter(key => !readsFrom.includes(key)).join('')}`
+  const onlyAwaited = waitsFor.filter(key => !readsFrom.includes(key))
+  return `${ENTRY_PREFIX}${boundMs} ${readsFrom.join('')}/${onlyAwaited.join('')}`
 }
 
-/** A text that is not understood stands for the worst process: it waits for no replica, and reads from all. */
+/** Parses an entry. An unknown format stands for the worst case: a process that waits for no replica, and reads from all. */
 export function entryOf({ text, by }: ShownEntry): OtherEntry {
-  const bounded = (ms: string) => Math.min(MAX_BOUND_MS, Math.max(MIN_BOUND_MS, Number(ms)))
-  const old = OLD_TEXT.exec(text)
-  if (old !== null) return { by, boundMs: bounded(old[1]!), waitsFor: [ALL_SERVERS], readsFrom: [], oldServers: Number(old[2]) }
-  const [, ms, read = '', waited = ''] = TEXT.exec(text) ?? []
-  if (ms === undefined) return { by, boundMs: MIN_BOUND_MS, waitsFor: [], readsFrom: [ALL_SERVERS] }
-  const keysIn = (keys: string) => keys.match(/.{4}/g) ?? []
-  return { by, boundMs: bounded(ms), waitsFor: keysIn(read + waited), readsFrom: keysIn(read) }
+  const [, oldBound, oldServers] = OLD_TEXT.exec(text) ?? []
+  if (oldBound !== undefined) {
+    return { by, boundMs: parseBound(oldBound), waitsFor: [ALL_SERVERS], readsFrom: [], oldServers: Number(oldServers) }
+  }
+
+  const [, bound, read = '', onlyAwaited = ''] = TEXT.exec(text) ?? []
+  if (bound === undefined) return { by, boundMs: MIN_BOUND_MS, waitsFor: [], readsFrom: [ALL_SERVERS] }
+  return { by, boundMs: parseBound(bound), waitsFor: splitKeys(read + onlyAwaited), readsFrom: splitKeys(read) }
 }
 
-/** The first of these processes whose writes do not wait for the replica. `servers`: how many the asking process lists. */
+function parseBound(ms: string): number {
+  return Math.min(MAX_BOUND_MS, Math.max(MIN_BOUND_MS, Number(ms)))
+}
+
+function splitKeys(keys: string): string[] {
+  return keys.match(/.{4}/g) ?? []
+}
+
+/** The first of these processes whose writes do not wait for the replica. `servers`: how many this process lists. */
 export function whoSkips(entries: readonly OtherEntry[], key: string, servers: number): OtherEntry | undefined {
-  return entries.find(
-    ({ waitsFor, oldServers = servers }) => oldServers < servers || !(waitsFor.includes(key) || waitsFor.includes(ALL_SERVERS)),
-  )
+  return entries.find(({ waitsFor, oldServers = servers }) => {
+    const waitsForKey = waitsFor.includes(key) || waitsFor.includes(ALL_SERVERS)
+    return oldServers < servers || !waitsForKey
+  })
 }

@@ -15,10 +15,10 @@ import { isTokenless } from '../token/history.js'
 const MANY_COMMITS = 5
 const MAX_ROUTES = 100
 
-/** A GET route is judged once it has had this many requests. */
+/** A GET route is logged only after it has had this many requests. */
 const MIN_REQUESTS = 20
 const MAX_COUNTED_ROUTES = 1_000
-/** A store of logins commits on every route, and a few lines are enough to show that. */
+/** A login store commits on every route, and a few lines are enough to show that. */
 const MAX_LOGGED_GETS = 10
 
 const WRITE_LESS = 'If that is a "last seen" update or the touch of a login store, write at most once per minute'
@@ -32,7 +32,7 @@ export interface FrequentCommitsContext {
 export class FrequentCommits {
   readonly #context: FrequentCommitsContext
   readonly #commits = new WeakMap<RequestFacts, number>()
-  /** The number of commits in each route's last line. */
+  /** The number of commits in each route's last log line. */
   readonly #logged = new Map<string, number>()
   readonly #gets = new RecentMap<string, { requests: number; committing: number }>(MAX_COUNTED_ROUTES)
   readonly #loggedGets = new Set<string>()
@@ -47,6 +47,7 @@ export class FrequentCommits {
 
     for (const request of new Set(authors.map(author => author.needs.request))) {
       if (request === undefined || request.isOver) continue
+
       const commits = (this.#commits.get(request) ?? 0) + 1
       this.#commits.set(request, commits)
       if (commits >= MANY_COMMITS) this.#log(routeOf(request) ?? 'a route', commits)
@@ -63,18 +64,19 @@ export class FrequentCommits {
     this.#gets.set(route, tally)
     tally.requests++
 
-    const cost = this.#costOf(session, hasWritten, this.#commits.has(request))
+    const cost = this.#describeCost(session, hasWritten, this.#commits.has(request))
     if (cost === undefined) return
     tally.committing++
 
     const isFrequent = tally.requests >= MIN_REQUESTS && tally.committing > tally.requests / 2
     if (!isFrequent || this.#loggedGets.has(route) || this.#loggedGets.size >= MAX_LOGGED_GETS) return
+
     this.#loggedGets.add(route)
     this.#context.warn(`${route} commits on most requests (${tally.committing} of ${tally.requests}). With replicas on, ${cost}`)
   }
 
-  /** What the request's commits will cost, and the remedy. `undefined`: nothing. */
-  #costOf(session: Session, hasWritten: boolean, wouldWait: boolean): string | undefined {
+  /** What the request's commits will cost, and the remedy. `undefined`: they will cost nothing. */
+  #describeCost(session: Session, hasWritten: boolean, wouldWait: boolean): string | undefined {
     if (wouldWait) {
       return `commit wait adds the replication lag to each of these responses, up to about ${this.#context.commitWaitMs} ms. ${WRITE_LESS}, or in db.background.run() without awaiting it`
     }

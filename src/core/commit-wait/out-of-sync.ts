@@ -17,28 +17,30 @@ export interface OutOfSync {
   readonly because: string
 }
 
-/** Processes do not take a replica back at the same moment. So a difference is logged only when it has lasted this long. */
+/** Processes readmit a replica at different moments, so a difference between them is logged only after this long. */
 const DIFFERENCE_MS = 3 * LEASE_MS
 
 /** Whether this process neither reads from replicas, nor has a reason to wait for one. */
-function isOff(inSync: InSync): boolean {
-  const isRead = inSync.others.some(({ readsFrom, oldServers }) => readsFrom.length > 0 || oldServers !== undefined)
-  return !inSync.readsFromReplicas && !isRead && ownProblem(inSync) === undefined
+function isUnused(inSync: InSync): boolean {
+  const isReadElsewhere = inSync.others.some(({ readsFrom, oldServers }) => readsFrom.length > 0 || oldServers !== undefined)
+  return !inSync.readsFromReplicas && !isReadElsewhere && entryProblem(inSync) === undefined
 }
 
 /** `undefined`: the node is in sync, or is the primary, or all processes have switched replicas off. */
 export function outOfSync(node: Node, inSync: InSync, cluster: Cluster): OutOfSync | undefined {
-  if (node === cluster.primary || isOff(inSync)) return undefined
+  if (node === cluster.primary || isUnused(inSync)) return undefined
 
   const { boundMs, choice, others } = inSync
-  const reason = node.usable ? choice.health.troubleOf(node)?.reason : 'unusable'
+  const reason = node.usable ? choice.health.problem(node)?.reason : 'unusable'
   if (reason === 'unusable') return { reason, because: node.usable ? 'it has only just returned' : 'it cannot be used' }
   if (reason === 'lagging') return { reason, because: `it lags by more than ${boundMs} ms` }
 
   const { readsFrom } = choice.entry(others)
   if (readsFrom.length === 0) return undefined
+
   const key = choice.keyOf(node)
   if (!readsFrom.includes(key)) return { reason: 'not-waited-for', because: `only ${MAX_SERVERS} replicas can be in sync` }
+
   const other = whoSkips(others, key, cluster.nodes.length)
   return other && { reason: 'not-waited-for', because: `another process does not wait for it (${other.by})` }
 }
@@ -54,7 +56,7 @@ export function syncLogger(inSync: InSync, cluster: Cluster, clock: Clock, log: 
   return () => {
     logUnknownReplica()
     logOwnEntry()
-    if (isOff(inSync)) return
+    if (isUnused(inSync)) return
     for (const node of cluster.nodes) logReplica(node)
   }
 }
@@ -65,7 +67,7 @@ function ownEntryLogger(inSync: InSync, cluster: Cluster, log: Log): () => void 
   return () => {
     if (inSync.isHidden && inSync.isExplained) return
     const isRelevant = cluster.nodes.length > 1 || inSync.failure !== undefined
-    const problem = isRelevant ? ownProblem(inSync) : undefined
+    const problem = isRelevant ? entryProblem(inSync) : undefined
 
     if (problem !== undefined) {
       const state = inSync.isHidden ? 'hidden' : 'failing'
@@ -94,8 +96,8 @@ function replicaLogger(inSync: InSync, cluster: Cluster, clock: Clock, log: Log)
     const hasJustReturned = out?.reason === 'unusable' && node.usable
     if (isSkippedBriefly || hasJustReturned || node === cluster.primary) return
 
-    const warning = warningOf(node, out, inSync)
-    // It is no new state if a different process skips the replica.
+    const warning = replicaWarning(node, out, inSync)
+    // The warning names the process that skips the replica, but a different process is not worth another line.
     const state = isSkipped ? out.reason : warning
     if (logged.get(node) === state) return
 
@@ -117,15 +119,17 @@ function unknownReplicaLogger(inSync: InSync, clock: Clock, log: Log): () => voi
     if (isLasting === isLogged) return
 
     isLogged = isLasting
-    if (reader === undefined) log.info('this process again knows all replicas that other processes read from')
-    else
+    if (reader === undefined) {
+      log.info('this process again knows all replicas that other processes read from')
+    } else {
       log.warn(
         `commit wait holds each write for the whole ${inSync.boundMs} ms, because another process (${reader.by}) reads from a replica that this one does not list or cannot reach. List that replica here, or repair the connection`,
       )
+    }
   }
 }
 
-function ownProblem({ failure, isHidden }: InSync): string | undefined {
+function entryProblem({ failure, isHidden }: InSync): string | undefined {
   const cost = 'So its writes wait for every replica, also for a dead one'
   if (isHidden)
     return `this process cannot publish its commit wait entry on the primary, for example because of a pooler. ${cost}. Connect it to the servers directly, or with the library on PostgreSQL, give each server a directUrl`
@@ -139,20 +143,27 @@ const ADVICE: Readonly<Record<OutOfSync['reason'], string>> = {
   'not-waited-for': 'It serves few reads until every process lists it and waits for it',
 }
 
-function warningOf(node: Node, out: OutOfSync | undefined, inSync: InSync): string | undefined {
+function replicaWarning(node: Node, out: OutOfSync | undefined, inSync: InSync): string | undefined {
   const { boundMs, choice, others } = inSync
-  const holds = `commit wait holds each write for the whole ${boundMs} ms`
-  if (node.balanced && out === undefined && choice.entry(others).waitsFor.includes(choice.keyOf(node)))
-    return `${holds}, because ${node.id} leads to several servers. List each server separately`
-  if (out === undefined) return undefined
-  const why = out.reason === 'not-waited-for' ? undefined : whyWaited(node, inSync)
-  return `${node.id} is out of sync, because ${out.because}. ${why === undefined ? ADVICE[out.reason] : `Yet ${holds}: ${why}`}`
+  const fullWait = `commit wait holds each write for the whole ${boundMs} ms`
+
+  if (out === undefined) {
+    const awaitsBalanced = node.balanced && choice.entry(others).waitsFor.includes(choice.keyOf(node))
+    return awaitsBalanced ? `${fullWait}, because ${node.id} leads to several servers. List each server separately` : undefined
+  }
+
+  const why = out.reason === 'not-waited-for' ? undefined : whyStillAwaited(node, inSync)
+  const consequence = why === undefined ? ADVICE[out.reason] : `Yet ${fullWait}: ${why}`
+  return `${node.id} is out of sync, because ${out.because}. ${consequence}`
 }
 
-function whyWaited(node: Node, inSync: InSync): string | undefined {
-  if (ownProblem(inSync) !== undefined)
+/** Why writes cannot skip a replica that is out of sync, and the remedy. `undefined`: they can. */
+function whyStillAwaited(node: Node, inSync: InSync): string | undefined {
+  if (entryProblem(inSync) !== undefined) {
     return 'this process cannot publish its commit wait entry. Repair the replica, or stop it and remove it'
+  }
   if (inSync.others.some(({ oldServers }) => oldServers !== undefined)) return 'another process runs Tidemark 0.2.0. Upgrade it'
+
   const isCutOff = inSync.choice.isCutOff(node, inSync.others)
   return isCutOff ? 'other processes still read from it. Repair the connection from this process' : undefined
 }

@@ -7,7 +7,7 @@ import { CLOCK_MARGIN, GRACE_MS, LEASE_MS } from './entry.js'
 export interface AdmittedReplicas {
   /** The admitted replicas, each in one incarnation. */
   readonly incarnations: ReadonlyMap<Node, string | undefined>
-  /** The least bound of all processes. */
+  /** The smallest bound of all processes. */
   readonly boundMs: number
   /** Only queries that are sent from this time on count. */
   readonly from: number
@@ -17,18 +17,18 @@ export class ReadLease {
   #admission: AdmittedReplicas | undefined
   #renewed = LONG_AGO
 
-  /** `undefined`: no replica is admitted. Judged when a read arrives, since a timer may be late. */
+  /** `undefined`: no replica is admitted. Expiry is checked when a read arrives, because a timer may be late. */
   at(now: Moment): AdmittedReplicas | undefined {
     return isWithin(LEASE_MS, this.#renewed, now) ? this.#admission : undefined
   }
 
-  /** An exchange that was `sent` has just been answered, and has found these replicas in every entry. */
+  /** Call it when an exchange that was `sent` has returned, with the replicas that it has found in every entry. */
   renew(replicas: readonly Node[], boundMs: number, sent: Moment, now: Moment): void {
     // After a gap, an entry without one of these replicas may have come and gone.
     const last = this.at(now)
     this.#renewed = sent
-    const isKept = (node: Node) => last!.incarnations.has(node) && last!.incarnations.get(node) === incarnationOf(node)
-    if (last?.boundMs === boundMs && last.incarnations.size === replicas.length && replicas.every(isKept)) return
+    if (last?.boundMs === boundMs && admitsExactly(last, replicas)) return
+
     const incarnations = new Map(replicas.map(node => [node, incarnationOf(node)]))
     const from = now.at + GRACE_MS * (1 + CLOCK_MARGIN)
     this.#admission = replicas.length === 0 ? undefined : { incarnations, boundMs, from }
@@ -39,4 +39,12 @@ export class ReadLease {
   }
 }
 
-const incarnationOf = ({ balanced, incarnation }: Node) => (balanced ? undefined : incarnation)
+function admitsExactly({ incarnations }: AdmittedReplicas, replicas: readonly Node[]): boolean {
+  const isAdmitted = (node: Node) => incarnations.has(node) && incarnations.get(node) === incarnationOf(node)
+  return incarnations.size === replicas.length && replicas.every(isAdmitted)
+}
+
+/** A balanced address has no single incarnation. */
+function incarnationOf({ balanced, incarnation }: Node): string | undefined {
+  return balanced ? undefined : incarnation
+}

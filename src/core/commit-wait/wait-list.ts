@@ -14,26 +14,28 @@ const OUTLAST_MS = LEASE_MS * (1 + CLOCK_MARGIN)
 
 export class WaitList {
   readonly #boundMs: number
-  #all: { readonly wait: RequiredWait; until: number }[] = []
+  #waits: { readonly wait: RequiredWait; until: number }[] = []
   #joined: RequiredWait | undefined
 
   constructor(boundMs: number) {
     this.#boundMs = boundMs
   }
 
-  /** Call it before an entry is sent: a reader may see the entry before its answer arrives. */
+  /** Call it before an entry is sent: a reader may see the entry before the response arrives. */
   begin(entry: Entry): void {
     this.#add(entry, Number.POSITIVE_INFINITY)
   }
 
-  /** The primary shows no entry of this process any more, except `standing`. */
+  /** Call it when this process's entries on the primary have ended, except for `standing`. */
   end(now: number, standing?: Entry): void {
-    for (const each of this.#all) if (each.wait !== standing) each.until = Math.min(each.until, now + OUTLAST_MS)
+    for (const each of this.#waits) {
+      if (each.wait !== standing) each.until = Math.min(each.until, now + OUTLAST_MS)
+    }
   }
 
   /**
    * Call it when `others` may not have seen this process's entry. For one lease, writes then wait for the replicas that they
-   * read from. Writes also wait for every configured server, because some readers may show no entry.
+   * read from. Writes also wait for every configured server, because some readers may have no entry.
    */
   inherit(others: readonly OtherEntry[], now: number): void {
     const readers = others.filter(({ readsFrom, oldServers }) => readsFrom.length > 0 || oldServers !== undefined)
@@ -44,15 +46,15 @@ export class WaitList {
   /** The union of all required waits. It stays the same object until the list changes. */
   get joined(): RequiredWait {
     this.#joined ??= {
-      boundMs: Math.max(this.#boundMs, ...this.#all.map(({ wait }) => wait.boundMs)),
-      waitsFor: [...new Set(this.#all.flatMap(({ wait }) => wait.waitsFor))].sort(),
-      everyNode: this.#all.some(({ wait }) => wait.everyNode),
+      boundMs: Math.max(this.#boundMs, ...this.#waits.map(({ wait }) => wait.boundMs)),
+      waitsFor: [...new Set(this.#waits.flatMap(({ wait }) => wait.waitsFor))].sort(),
+      everyNode: this.#waits.some(({ wait }) => wait.everyNode),
     }
     return this.#joined
   }
 
   #add(wait: RequiredWait, until: number): void {
-    this.#all.push({ wait, until })
+    this.#waits.push({ wait, until })
     this.#joined = undefined
   }
 
@@ -61,8 +63,9 @@ export class WaitList {
    * known to have stood.
    */
   expire(now: number): void {
-    if (this.#all.every(({ until }) => now < until)) return
-    this.#all = this.#all.filter(({ until }) => now < until)
+    if (this.#waits.every(({ until }) => now < until)) return
+
+    this.#waits = this.#waits.filter(({ until }) => now < until)
     this.#joined = undefined
   }
 }
