@@ -135,7 +135,7 @@ describe('PostgreSQL', () => {
     const reader = await postgres({ ...shared, nodes: cluster().urls })
     const writer = await postgres({ ...shared, nodes: [cluster().url('primary')], monitor: { user: 'one', password: 'one' } })
     onTestFinished(async () => void (await Promise.all([writer.close(), reader.close()])))
-    await expect.poll(() => lines.join()).toMatch(/cannot publish its entry .*too many connections/)
+    await expect.poll(() => lines.join()).toMatch(/cannot publish its commit wait entry .*too many connections/)
     const session = writer.session()
     await session.query(`INSERT INTO items VALUES (${++ids})`)
     expect(session.lastWrite).toMatchObject({ policy: 'commit-wait', acknowledged: false })

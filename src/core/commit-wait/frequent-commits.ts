@@ -21,7 +21,7 @@ const MAX_COUNTED_ROUTES = 1_000
 /** A login store commits on every route, and a few lines are enough to show that. */
 const MAX_LOGGED_GETS = 10
 
-const WRITE_LESS = 'If that is a "last seen" update or the touch of a login store, write at most once per minute'
+const WRITE_LESS = 'If that is a "last seen" update or a login store touching its row, write at most once per minute'
 
 export interface FrequentCommitsContext {
   readonly useReplicas?: boolean | undefined
@@ -78,13 +78,13 @@ export class FrequentCommits {
   /** What the request's commits will cost, and the remedy. `undefined`: they will cost nothing. */
   #describeCost(session: Session, hasWritten: boolean, wouldWait: boolean): string | undefined {
     if (wouldWait) {
-      return `commit wait adds the replication lag to each of these responses, up to about ${this.#context.commitWaitMs} ms. ${WRITE_LESS}, or in db.background.run() without awaiting it`
+      return `commit wait adds the replication lag to each of these responses, up to about ${this.#context.commitWaitMs} ms. ${WRITE_LESS}, or move the write into db.background.run() and do not await it`
     }
 
     // A write with a scope holds back only the reads of that scope.
     const holdsAllReads = hasWritten && !isTokenless(session.guarantee) && session.history.marks === undefined
     if (!holdsAllReads) return undefined
-    return `each of these commits keeps its client's reads on the primary until a replica has it. ${WRITE_LESS}, or in db.background.run(), or give the write a scope`
+    return `each of these commits keeps its client's reads on the primary until a replica has it. ${WRITE_LESS}, move the write into db.background.run(), or give it a scope`
   }
 
   #log(route: string, commits: number): void {

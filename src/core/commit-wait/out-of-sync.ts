@@ -32,14 +32,15 @@ export function outOfSync(node: Node, inSync: InSync, cluster: Cluster): OutOfSy
 
   const { boundMs, choice, others } = inSync
   const reason = node.usable ? choice.health.problem(node)?.reason : 'unusable'
-  if (reason === 'unusable') return { reason, because: node.usable ? 'it has only just returned' : 'it cannot be used' }
+  if (reason === 'unusable')
+    return { reason, because: node.usable ? 'it has only just become available again' : 'it is unavailable' }
   if (reason === 'lagging') return { reason, because: `it lags by more than ${boundMs} ms` }
 
   const { readsFrom } = choice.entry(others)
   if (readsFrom.length === 0) return undefined
 
   const key = choice.keyOf(node)
-  if (!readsFrom.includes(key)) return { reason: 'not-waited-for', because: `only ${MAX_SERVERS} replicas can be in sync` }
+  if (!readsFrom.includes(key)) return { reason: 'not-waited-for', because: `at most ${MAX_SERVERS} replicas can be in sync` }
 
   const other = whoSkips(others, key, cluster.nodes.length)
   return other && { reason: 'not-waited-for', because: `another process does not wait for it (${other.by})` }
@@ -120,26 +121,29 @@ function unknownReplicaLogger(inSync: InSync, clock: Clock, log: Log): () => voi
 
     isLogged = isLasting
     if (reader === undefined) {
-      log.info('this process again knows all replicas that other processes read from')
+      log.info('commit wait no longer holds writes for a replica that is unknown to this process')
     } else {
       log.warn(
-        `commit wait holds each write for the whole ${inSync.boundMs} ms, because another process (${reader.by}) reads from a replica that this one does not list or cannot reach. List that replica here, or repair the connection`,
+        `commit wait holds each write for the whole ${inSync.boundMs} ms, because another process (${reader.by}) reads from a replica that this one does not list or cannot reach. Add that replica to this process's configuration, or fix the connection to it`,
       )
     }
   }
 }
 
 function entryProblem({ failure, isHidden }: InSync): string | undefined {
-  const cost = 'So its writes wait for every replica, also for a dead one'
-  if (isHidden)
-    return `this process cannot publish its commit wait entry on the primary, for example because of a pooler. ${cost}. Connect it to the servers directly, or with the library on PostgreSQL, give each server a directUrl`
+  const problem = 'this process cannot publish its commit wait entry on the primary'
+  const cost = 'Its writes therefore wait for every replica, even one that is down'
+
+  if (isHidden) {
+    return `${problem}, for example because of a pooler. ${cost}. Connect to the servers directly. With the library on PostgreSQL, you can instead give each server a directUrl`
+  }
   if (failure?.isLasting !== true) return undefined
-  return `this process cannot publish its entry of commit wait on the primary (${describeError(failure.cause)}). ${cost}, and it reads as with latest`
+  return `${problem} (${describeError(failure.cause)}). ${cost}, and its reads behave as with the guarantee latest`
 }
 
 const ADVICE: Readonly<Record<OutOfSync['reason'], string>> = {
-  unusable: 'Writes stop waiting for it unless other processes read from it, and it returns by itself',
-  lagging: 'Writes stop waiting for it. Look for paused replay, a long query on it, or a broken connection to its primary',
+  unusable: 'Writes stop waiting for it unless other processes read from it. It rejoins automatically when it recovers',
+  lagging: 'Writes stop waiting for it. Check it for paused replay, a long-running query, or a broken connection to its primary',
   'not-waited-for': 'It serves few reads until every process lists it and waits for it',
 }
 
@@ -153,17 +157,18 @@ function replicaWarning(node: Node, out: OutOfSync | undefined, inSync: InSync):
   }
 
   const why = out.reason === 'not-waited-for' ? undefined : whyStillAwaited(node, inSync)
-  const consequence = why === undefined ? ADVICE[out.reason] : `Yet ${fullWait}: ${why}`
+  const consequence = why === undefined ? ADVICE[out.reason] : `However, ${fullWait}, because ${why}`
   return `${node.id} is out of sync, because ${out.because}. ${consequence}`
 }
 
 /** Why writes cannot skip a replica that is out of sync, and the remedy. `undefined`: they can. */
 function whyStillAwaited(node: Node, inSync: InSync): string | undefined {
   if (entryProblem(inSync) !== undefined) {
-    return 'this process cannot publish its commit wait entry. Repair the replica, or stop it and remove it'
+    return 'this process cannot publish its commit wait entry. Fix the replica, or stop it and remove it'
   }
-  if (inSync.others.some(({ oldServers }) => oldServers !== undefined)) return 'another process runs Tidemark 0.2.0. Upgrade it'
+  if (inSync.others.some(({ oldServers }) => oldServers !== undefined))
+    return 'another process runs Tidemark 0.2.0. Upgrade that process'
 
   const isCutOff = inSync.choice.isCutOff(node, inSync.others)
-  return isCutOff ? 'other processes still read from it. Repair the connection from this process' : undefined
+  return isCutOff ? 'other processes still read from it. Fix the connection from this process' : undefined
 }
