@@ -94,7 +94,7 @@ function start(args: readonly string[], terminal: Terminal): Promise<number> {
       engine: values.engine,
       apply: values.apply,
     })) {
-      if (value !== undefined) throw new UsageError(`--${option} is of no use with --regions`)
+      if (value !== undefined) throw new UsageError(`--${option} cannot be used with --regions`)
     }
     return runRegionsCommand({ durationMs: ms, seed, faults: faultsOf(values.faults, REGION_FAULTS), json }, terminal)
   }

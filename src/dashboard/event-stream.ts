@@ -39,7 +39,7 @@ export function eventStream(
           streams.delete(leave)
           try {
             // `close()` would keep the waiting data in memory until the slow page has read them.
-            if (tooSlow) controller.error(new Error('the page takes its events too slowly'))
+            if (tooSlow) controller.error(new Error('the page reads its events too slowly'))
             else controller.close()
           } catch {
             // The reader has already cancelled the stream.

@@ -53,14 +53,14 @@ export interface HttpDatabase<S extends HttpSession = HttpSession> {
 export interface ExchangeOptions extends Pick<SessionOptions, 'ladder'> {
   /**
    * The guarantee of these requests, whatever their method. Default: the database's, but methods other than GET, HEAD and
-   * OPTIONS read from the primary, unless the database has commit wait. Name `read-your-writes` only for routes that never write
-   * what they have read.
+   * OPTIONS read from the primary, unless the database has commit wait. Set `read-your-writes` explicitly only for routes
+   * that never write back what they have read.
    */
   readonly guarantee?: SessionOptions['guarantee']
   /**
-   * The headers that carry credentials. A request with one of them and without a token asks the primary for its position.
+   * The headers that carry credentials. A request that has one of them but no token first queries the primary's position.
    * Default: every header and query parameter whose name looks like a login's, such as `Authorization`, `PRIVATE-TOKEN` or
-   * `api_key`. With a list, the query does not count.
+   * `api_key`. If you pass a list, query parameters are ignored.
    */
   readonly credentials?: readonly string[]
   /**
@@ -135,7 +135,7 @@ const OPTIONS: Kinds<ExchangeOptions> = {
   socketWritesMs: WINDOW,
 }
 
-/** The session of one request, and the means to send its token to the client. */
+/** The session of one request, with methods that send its token to the client. */
 export interface Exchange<S extends HttpSession = HttpSession> {
   readonly session: S
   /**
@@ -153,8 +153,8 @@ export interface Exchange<S extends HttpSession = HttpSession> {
    */
   respond(response: Response): Response
   /**
-   * Runs `handler` in the session, and adds the token to its response as {@link respond} does. Rejects with what `handler`
-   * throws, since some frameworks redirect in that way:
+   * Runs `handler` in the session, and adds the token to its response as {@link respond} does. Rethrows whatever `handler`
+   * throws, because some frameworks redirect by throwing:
    *
    * - A thrown `Response` gets the token.
    * - For another thrown object with a `status` of 300 to 399, `setCookie` gets the token's cookies.
@@ -178,8 +178,7 @@ export interface Exchange<S extends HttpSession = HttpSession> {
  * Returns a function that opens the session of a request. Throws {@link ConfigurationError} when the options
  * cannot work.
  *
- * The returned function never throws because of what a client has sent. It waits for nothing and reads a
- * limited number of tokens.
+ * The returned function is synchronous, reads a limited number of tokens, and never throws because of a client's input.
  *
  * ```ts
  * import { tokenExchange } from 'tidemark/http'
@@ -192,7 +191,7 @@ export interface Exchange<S extends HttpSession = HttpSession> {
  * }
  * ```
  *
- * Leave `own` out. Tidemark's adapters name their further options there, so that the check of `options` accepts them.
+ * Omit `own`. Tidemark's adapters use it to declare their additional options for validation.
  */
 export function tokenExchange<S extends HttpSession>(
   db: HttpDatabase<S>,

@@ -28,14 +28,14 @@ export function readYourWrites<S extends HttpSession>(db: HttpDatabase<S>, optio
   }
 }
 
-/** The session of a request. Throws `ConfigurationError` when the request did not pass {@link readYourWrites}. */
+/** The session of a request. Throws `ConfigurationError` if {@link readYourWrites} has not handled the request. */
 export function sessionOf<S extends HttpSession>(db: HttpDatabase<S>, req: Request): S {
   return requireSession(db, req)
 }
 
 /**
- * Error handler: answers a `NotReadyError` with status 503 and `Retry-After`. Other errors pass unchanged. Use
- * it after the routes.
+ * An error handler that responds to a `NotReadyError` with status 503 and `Retry-After`. Other errors pass unchanged. Use it
+ * after the routes.
  */
 export const notReadyHandler: ErrorRequestHandler = (error, _req, _res, next) => {
   next(retryLater(error))

@@ -18,7 +18,7 @@ export interface FastifyOptions extends NodeOptions<FastifyRequest> {
 
 /**
  * Fastify plugin that gives each request a session, which is `db.currentSession` in all routes of the server. A
- * `NotReadyError` is answered with status 503 and `Retry-After`.
+ * `NotReadyError` results in status 503 with `Retry-After`.
  *
  * ```ts
  * import { readYourWrites } from 'tidemark/fastify'
@@ -44,7 +44,7 @@ export function readYourWrites<S extends HttpSession>(db: HttpDatabase<S>, optio
   return Object.assign(plugin, { [Symbol.for('skip-override')]: true, [Symbol.for('fastify.display-name')]: 'tidemark' })
 }
 
-/** The session of a request. Throws `ConfigurationError` when the request did not pass {@link readYourWrites}. */
+/** The session of a request. Throws `ConfigurationError` if {@link readYourWrites} has not handled the request. */
 export function sessionOf<S extends HttpSession>(db: HttpDatabase<S>, request: FastifyRequest): S {
   return requireSession(db, request.raw)
 }

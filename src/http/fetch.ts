@@ -43,9 +43,9 @@ type Fetch = typeof globalThis.fetch
  * await api('https://api.example.com/photos') // has the new photo
  * ```
  *
- * **Redirects.** `fetch` follows a redirect by itself and hides its headers. So a write must not answer with a
- * redirect unless it also sets a cookie. Tidemark's middleware does so by itself. When a redirect leads to
- * another origin, `fetch` sends the token header there, too, like all headers that a caller has set.
+ * **Redirects.** `fetch` follows a redirect automatically and hides its headers, so a write that responds with a redirect
+ * must also set a cookie. Tidemark's middleware does that for you. When a redirect leads to another origin, `fetch` sends the
+ * token header there, too, like all headers that a caller has set.
  */
 export function withConsistency(fetch: Fetch = globalThis.fetch, options: ConsistencyOptions = {}): Fetch {
   checkOptions('withConsistency()', options, OPTIONS)

@@ -24,9 +24,9 @@ export interface HonoOptions extends ExchangeOptions {
  * Hono middleware that gives each request a session, which is `db.currentSession` in all later handlers. With the
  * option `user`, put it after authentication.
  *
- * A `NotReadyError` is answered with status 503 and `Retry-After`, unless your own error handler has answered it with
- * another status than 500. The token is sent when the handlers have returned. For writes behind a streamed body, see
- * the option `lateWritesMs`.
+ * A `NotReadyError` results in status 503 with `Retry-After`, unless your own error handler has set a status other than 500.
+ * The token is sent when the handlers have returned. For writes made while a body is streaming, see the option
+ * `lateWritesMs`.
  *
  * ```ts
  * import { Hono } from 'hono'
@@ -73,7 +73,7 @@ export function readYourWrites<S extends HttpSession>(db: HttpDatabase<S>, optio
   }
 }
 
-/** The session of a request. Throws `ConfigurationError` when the request did not pass {@link readYourWrites}. */
+/** The session of a request. Throws `ConfigurationError` if {@link readYourWrites} has not handled the request. */
 export function sessionOf<S extends HttpSession>(db: HttpDatabase<S>, c: Context): S {
   return requireSession(db, c)
 }

@@ -8,8 +8,8 @@ import { requireSession } from './frameworks/request-session.js'
 import { retryLater } from './frameworks/retry-later.js'
 
 /**
- * Koa middleware that gives each request a session, which is `db.currentSession` in all later middleware. With the
- * option `user`, put it after authentication. A `NotReadyError` is answered with status 503 and `Retry-After`.
+ * Koa middleware that gives each request a session, which is `db.currentSession` in all later middleware. With the option
+ * `user`, put it after authentication. A `NotReadyError` results in status 503 with `Retry-After`.
  *
  * ```ts
  * import Koa from 'koa'
@@ -44,7 +44,7 @@ function hasFinishedBody({ body, respond, res }: Context): boolean {
   return !isStream || isCompressed
 }
 
-/** The session of a request. Throws `ConfigurationError` when the request did not pass {@link readYourWrites}. */
+/** The session of a request. Throws `ConfigurationError` if {@link readYourWrites} has not handled the request. */
 export function sessionOf<S extends HttpSession>(db: HttpDatabase<S>, ctx: Context): S {
   return requireSession(db, ctx.req)
 }

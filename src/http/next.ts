@@ -20,9 +20,9 @@ import { mayWrite } from './request/request-facts.js'
 const DATABASES = Symbol.for('tidemark/next')
 
 /**
- * Opens a database once for the whole process, and gives each request a session. Server components, server actions and
- * route handlers then use `db.pool` as it is. Import the module from `register()` in `instrumentation.ts`, so that it
- * runs before the first request.
+ * Opens a database once for the whole process, and gives each request a session. Server components, server actions and route
+ * handlers then use `db.pool` directly. Import the module from `register()` in `instrumentation.ts`, so that it runs before
+ * the first request.
  *
  * ```ts
  * import { readYourWrites } from 'tidemark/next'
@@ -31,13 +31,13 @@ const DATABASES = Symbol.for('tidemark/next')
  * export const db = readYourWrites('app', () => Tidemark.open({ primary, replicas, secret }))
  * ```
  *
- * `key` tells the databases of one application apart: a later call with the same key returns the first call's database.
+ * `key` identifies the database within the application: a later call with the same key returns the first call's database.
  *
- * Work whose result Next.js caches for everybody has no session: static pages, `'use cache'` and `unstable_cache`. Nor
- * has a request that does not come through Node's HTTP server. Their reads go to the primary. In the Pages Router, writes
+ * Work whose result Next.js caches for everybody has no session: static pages, `'use cache'` and `unstable_cache`. Neither
+ * does a request that does not come through Node's HTTP server. Their reads go to the primary. In the Pages Router, writes
  * get their token, and reads are `latest`.
  *
- * Throws `ConfigurationError` when the options cannot work, and `MissingPeerError` outside of Next.js.
+ * Throws `ConfigurationError` for invalid options, and `MissingPeerError` outside of Next.js.
  */
 export function readYourWrites<D extends HttpDatabase>(
   key: string,

@@ -40,7 +40,7 @@ export function readYourWrites<S extends HttpSession>(
   }
 }
 
-/** The session of a request. Throws `ConfigurationError` when the request did not pass {@link readYourWrites}. */
+/** The session of a request. Throws `ConfigurationError` if {@link readYourWrites} has not handled the request. */
 export function sessionOf<S extends HttpSession>(db: HttpDatabase<S>, req: IncomingMessage): S {
   return requireSession(db, req)
 }

@@ -21,8 +21,8 @@ import { visitorAddress } from './request/visitor-address.js'
 
 export interface WebSocketOptions extends ExchangeOptions {
   /**
-   * Returns the ID of a handshake's authenticated user, and not a promise. If it throws, the connection is closed, with a
-   * line in the log. If the user is known only later, call `db.currentSession.identify(id)` then. Default: no user.
+   * Synchronously returns the ID of a handshake's authenticated user. If it throws, Tidemark closes the connection and logs a
+   * warning. If the user is known only later, call `db.currentSession.identify(id)` then. Default: no user.
    */
   readonly user?: ((request: IncomingMessage) => UserId) | undefined
 }
@@ -51,9 +51,9 @@ const SWITCHING_PROTOCOLS = 101
 const databasesOf = new WeakMap<object, Set<HttpDatabase>>()
 
 /**
- * Gives each new connection of `server` a session, which is `db.currentSession` in all of that connection's listeners.
- * Throws {@link ConfigurationError} when the server or the options cannot work. A second call for one server and
- * database changes nothing.
+ * Gives each new connection of `server` a session, which is `db.currentSession` in all of that connection's listeners. Throws
+ * {@link ConfigurationError} for an unsupported server or invalid options. A second call for the same server and database has
+ * no effect.
  *
  * ```ts
  * import { readYourWrites } from 'tidemark/websocket'
@@ -62,7 +62,7 @@ const databasesOf = new WeakMap<object, Set<HttpDatabase>>()
  * ```
  *
  * The connection's reads are `latest`, so they see what its user writes over HTTP. The client's HTTP requests see the
- * connection's writes for `socketWritesMs`, if they bring the handshake's cookie. A token store needs no cookie.
+ * connection's writes for `socketWritesMs`, if they send the handshake's cookie. A token store needs no cookie.
  */
 export function readYourWrites(db: HttpDatabase, server: SocketServer, options: WebSocketOptions = {}): void {
   const handshakeOf = handshakes(db, options)

@@ -132,7 +132,7 @@ describe('an error budget', () => {
     db.nodes = [replica('eu', undefined), replica('us', 90_000, false)]
     await clock.advance(60_000)
     expect(shown()).toEqual(['regionLag eu firing page'])
-    expect(alerts[0]!.message).toContain('more than is known')
+    expect(alerts[0]!.message).toContain('by an unknown amount')
   })
 
   test('an address that hides several servers never says where it is', async () => {

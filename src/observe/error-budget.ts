@@ -238,7 +238,7 @@ export class ErrorBudget {
 
 function regionAlert(db: string, region: string, raised: boolean, lagMs: number): Alert {
   const where = region === '' ? 'replicas without a region' : `replicas of ${region}`
-  const far = Number.isFinite(lagMs) ? `${Math.round(lagMs)} ms behind at most` : 'behind by more than is known'
+  const far = Number.isFinite(lagMs) ? `${Math.round(lagMs)} ms behind at most` : 'behind by an unknown amount'
   const message = raised ? `${where} are ${far}` : `${where} have caught up`
   return { db, name: `regionLag ${region}`, state: raised ? 'firing' : 'resolved', severity: 'page', message }
 }

@@ -23,15 +23,15 @@ const exported = new Exported<Meter>('meter')
  * Exports all metrics of a database through OpenTelemetry. Also adds attributes to the active span of each read: `tidemark.node`,
  * `tidemark.rung` (how the read was served), `tidemark.guarantee`, `tidemark.waited_ms` and `tidemark.possibly_lost`.
  *
- * Each metric has the attribute `db.system.name`, from the semantic conventions. The database's `name` is in `tidemark.db`, and
- * in `db`, by which the alert rules and the Grafana dashboard tell databases apart.
+ * Each metric has the attribute `db.system.name`, from the semantic conventions. The database's `name` is in `tidemark.db`,
+ * and in `db`, which the alert rules and the Grafana dashboard use to distinguish databases.
  *
  * Several databases may share a meter if their names differ; otherwise this rejects with `ConfigurationError`. Needs the optional
  * peer `@opentelemetry/api`; rejects with `MissingPeerError` without it. Without an SDK the API does nothing, at almost no cost.
  */
 export async function openTelemetry(db: Observed, options: OpenTelemetryOptions = {}): Promise<Exporter> {
   checkDatabase('openTelemetry()', db, 'status')
-  checkOptions('openTelemetry()', options, { meter: having('a meter of OpenTelemetry', 'createHistogram'), spans: FLAG })
+  checkOptions('openTelemetry()', options, { meter: having('an OpenTelemetry meter', 'createHistogram'), spans: FLAG })
   const api = await loadApi()
   const meter = options.meter ?? api.metrics?.getMeter('tidemark')
   if (meter === undefined) throw oldPeerError('@opentelemetry/api', '1.9', 'openTelemetry()')

@@ -39,7 +39,7 @@ const exported = new Exported<Registry>('registry')
  */
 export async function prometheus(db: Observed, options: PrometheusOptions = {}): Promise<Exporter> {
   checkDatabase('prometheus()', db, 'status')
-  checkOptions('prometheus()', options, { register: having('a registry of prom-client', 'registerMetric') })
+  checkOptions('prometheus()', options, { register: having('a prom-client registry', 'registerMetric') })
   const client = await loadClient()
   // Versions that collect without promises ignore `collect()`, and would export no values.
   if (typeof new client.Registry().metrics() === 'string') throw oldPeerError('prom-client', '15', 'prometheus()')

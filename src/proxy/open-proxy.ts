@@ -149,7 +149,7 @@ async function prepared(
   const secrets = new Map([...usersOfUrls(urls.all, host), ...(values.users ?? [])])
   if (secrets.size === 0 && authQuery === undefined) {
     const advice = 'put a password in the URL or in PGPASSWORD, or give --users FILE or --auth-query; .pgpass is not read'
-    throw new ConfigurationError(`nobody could log in: ${advice}`)
+    throw new ConfigurationError(`no client would be able to log in: ${advice}`)
   }
   return { urls, certificate, useUsers: await users.prepare(secrets), warning: droppedOptionsOf(urls.all) }
 }

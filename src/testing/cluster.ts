@@ -20,7 +20,7 @@ import type { Link } from './network/link.js'
  *
  * Every method may throw:
  * - `ConfigurationError` if the node is unknown, stopped, or has the wrong role,
- * - `ClusterTimeoutError` after a time-out,
+ * - `ClusterTimeoutError` after a timeout,
  * - the error of the driver (`pg` or `mysql2`) if a server refuses a request.
  */
 export class Cluster {
@@ -117,8 +117,8 @@ export class Cluster {
   }
 
   /**
-   * Lets the replica receive the log again. To wait until it has caught up, call `caughtUp`. If `pause` or `lag` is
-   * holding up its replay, the replica starts to receive only when replay goes on.
+   * Lets the replica receive the log again. To wait until it has caught up, call `caughtUp`. If `pause` or `lag` is holding
+   * up its replay, the replica starts to receive only when replay continues.
    */
   async resumeReceiver(node: string): Promise<void> {
     this.#nodes.replica(node)
@@ -159,15 +159,14 @@ export class Cluster {
     if (!server.frozen) await this.#nodes.runningServer(node).freeze({ timeoutMs: timeoutOf('freeze()', options) })
   }
 
-  /** Ends a freeze. The node goes on where it stopped. */
+  /** Ends a freeze. The node continues where it stopped. */
   async thaw(node: string): Promise<void> {
     this.#nodes.server(node).thaw()
   }
 
   /**
-   * Makes each round trip to the node `ms` milliseconds longer, half of it in each direction. 0 ends the delay. A
-   * change also affects existing connections and data on its way. Each connection can have at most 1 MiB on its way
-   * in each direction.
+   * Makes each round trip to the node `ms` milliseconds longer, half of it in each direction. 0 ends the delay. A change also
+   * affects existing connections and data in flight. Each connection can have at most 1 MiB in flight in each direction.
    *
    * This method, `slow`, `cut`, `halfOpen` and `heal` change the network between clients and the node, for
    * connections that use `url(node)`. They do not affect replication, `query` or the other methods. They also work on
@@ -178,7 +177,7 @@ export class Cluster {
     this.#link(node, 'delay').delay(ms)
   }
 
-  /** Limits the speed of the node's answers to `bytesPerSecond` (at least 1) on each client's connection, until `heal`. */
+  /** Limits the speed of the node's responses to `bytesPerSecond` (at least 1) on each client's connection, until `heal`. */
   async slow(node: string, bytesPerSecond: number): Promise<void> {
     checkWhole('slow', bytesPerSecond, 'bytes per second', [1, Number.MAX_SAFE_INTEGER])
     this.#link(node, 'slow').slow(bytesPerSecond)
@@ -190,8 +189,8 @@ export class Cluster {
   }
 
   /**
-   * Drops all data between clients and the node, until `heal` or `cut`. Clients can still connect, and connections
-   * stay open. Data on its way is lost. Neither side learns that the other has closed a connection.
+   * Drops all data between clients and the node, until `heal` or `cut`. Clients can still connect, and connections stay open.
+   * Data in flight is lost. Neither side learns that the other has closed a connection.
    */
   async halfOpen(node: string): Promise<void> {
     this.#link(node, 'halfOpen').halfOpen()
@@ -203,7 +202,7 @@ export class Cluster {
   }
 
   /**
-   * Promotes the replica, and waits until it takes writes. The replica first applies the log that it has received.
+   * Promotes the replica, and waits until it accepts writes. The replica first applies the log that it has received.
    *
    * The other replicas then follow it, unless `repoint` is false. A replica that streams from another replica
    * continues to do so. To wait until all follow, call `caughtUp`.

@@ -14,7 +14,7 @@ export class ClusterStartError extends TidemarkError {
   }
 }
 
-/** A time-out of a test cluster: something did not happen before the deadline. The message says what. */
+/** A test cluster did not reach the expected state in time. The message names that state. */
 export class ClusterTimeoutError extends TidemarkError {
   declare readonly code: 'TIDEMARK_CLUSTER_TIMEOUT'
   readonly waitedMs: number

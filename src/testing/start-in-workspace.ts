@@ -31,9 +31,12 @@ export interface StartClusterOptions {
   readonly password?: string | undefined
   /** Whether data survives a crash of the machine (`fsync`), and not only a crash of the server. Default: false. */
   readonly durable?: boolean | undefined
-  /** The system's user that runs the servers if root starts them. Default: uid and gid 65534 (`nobody`). Ignored otherwise. */
+  /**
+   * The operating system user that runs the servers if root starts them. Default: uid and gid 65534 (`nobody`). Ignored
+   * otherwise.
+   */
   readonly serverUser?: ServerUser | undefined
-  /** The time-out of the start. Default: 60000 milliseconds. */
+  /** The timeout for starting the cluster. Default: 60000 milliseconds. */
   readonly startTimeoutMs?: number | undefined
   /** Aborts the start. No effect after the cluster has started. */
   readonly signal?: AbortSignal | undefined

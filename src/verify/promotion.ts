@@ -54,7 +54,8 @@ export async function runPromotion(options: PromotionOptions, context: WorkloadC
   const deadline = performance.now() + NOTICED_WITHIN_MS
   while (!db.status().some(({ node, role, usable }) => node !== before && role === 'primary' && usable)) {
     signal.throwIfAborted()
-    if (performance.now() > deadline) throw new VerifyError(`no router had found the new primary after ${NOTICED_WITHIN_MS} ms`)
+    if (performance.now() > deadline)
+      throw new VerifyError(`Tidemark had not found the new primary after ${NOTICED_WITHIN_MS} ms`)
     await sleep(POLL_MS)
     await db.wake()
   }

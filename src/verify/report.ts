@@ -188,7 +188,7 @@ async function controlReport(
 function whyNot({ reads, violations }: ControlReport, paths: readonly PathReport[]): string[] {
   const why: string[] = []
   if (violations === 0) {
-    why.push(`none of ${reads} reads without a fence missed a write: the replicas did not lag enough`)
+    why.push(`none of ${reads} reads without Tidemark missed a write: the replicas did not lag enough`)
   }
   for (const { path, reads, error } of paths) {
     if (reads === 0) why.push(`“${path}” served no read${error === null ? '' : `: ${error}`}`)

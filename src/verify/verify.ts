@@ -100,7 +100,7 @@ async function pathsOf(context: PathContext, application: HttpApplication, proxi
   if (context.target.failOver === undefined) {
     skipped.push({
       path: 'after promotion',
-      reason: 'verify promotes nothing on your cluster. Use --embedded to test a failover',
+      reason: 'verify never promotes a server of your cluster. Use --embedded to test a failover',
     })
   }
   const commitWait = await commitWaitPaths(context)
@@ -165,7 +165,7 @@ async function run(
       versions = [...versions, ...atEnd.versions.filter(({ key }) => !finals.has(key))]
       finals = new Map([...atEnd.finals, ...finals])
     }
-    if (recorders.fenced.full) options.onWarning(`the run ended early: a history can have ${MAX_OPERATIONS} operations`)
+    if (recorders.fenced.full) options.onWarning(`the run ended early: a history is limited to ${MAX_OPERATIONS} operations`)
     const seconds = (performance.now() - startedAt) / 1_000
     return reportOf({ ...recorders, finals, versions, skipped, seconds, lag: lag === undefined ? 'found' : 'injected' })
   } finally {

@@ -36,7 +36,7 @@ test('a history without a violation: exit code 0 and what was judged', async () 
   expect([code, stderr]).toEqual([0, ''])
   expect(stdout).toContain('2 operations (1 with reads, 1 with writes) of 1 sessions on 1 keys')
   expect(stdout).toMatch(/read-your-writes +holds +1 +0 +0/)
-  expect(stdout).toMatch(/bounds-kept +nothing to judge/)
+  expect(stdout).toMatch(/bounds-kept +nothing to check/)
 })
 
 test('a violation: exit code 1, in words, with the records that show it', async () => {
@@ -63,7 +63,7 @@ test('--json is the report', async () => {
 test('several files are one history, and what is there twice is named by file and line', async () => {
   const { code, stdout, stderr } = await cli.run(['check', file('good.jsonl'), file('bad.jsonl')])
   expect([code, stdout]).toEqual([2, ''])
-  expect(stderr).toContain('bad.jsonl:1: the id 1 is there twice')
+  expect(stderr).toContain('bad.jsonl:1: the id 1 appears twice')
 })
 
 test('blank lines are skipped, and count for the numbers of lines', async () => {
@@ -71,7 +71,7 @@ test('blank lines are skipped, and count for the numbers of lines', async () => 
   writeFileSync(file('blank.jsonl'), `\n${write}\r\n\r\n \t\n${read}\n\n`)
   expect(await cli.run(['check', file('blank.jsonl')])).toEqual(await cli.run(['check', file('good.jsonl')]))
   const twice = await cli.run(['check', file('good.jsonl'), file('blank.jsonl')])
-  expect(twice.stderr).toContain('blank.jsonl:2: the id 1 is there twice')
+  expect(twice.stderr).toContain('blank.jsonl:2: the id 1 appears twice')
 })
 
 test.each(['', '\n \n'])('the empty history %j is inconclusive: exit code 2', async text => {

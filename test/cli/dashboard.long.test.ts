@@ -52,5 +52,5 @@ test.each([
 
 test('a cluster that cannot be reached is a failure, in words', async () => {
   const { code, stderr } = await cli.run(['dashboard', 'postgres://127.0.0.1:1/x'])
-  expect([code, stderr]).toEqual([1, expect.stringContaining('no node can be used')])
+  expect([code, stderr]).toEqual([1, expect.stringContaining('no server can be used')])
 })

@@ -56,7 +56,7 @@ describe('--regions --once', () => {
 
   test.each(['--lag', '--replicas', '--preset'])('%s has no meaning with --regions', async option => {
     const { code, stderr } = await cli.run(['demo', '--regions', option, '1'])
-    expect([code, stderr]).toEqual([2, expect.stringContaining(`${option} is of no use with --regions`)])
+    expect([code, stderr]).toEqual([2, expect.stringContaining(`${option} cannot be used with --regions`)])
   })
 })
 

@@ -253,7 +253,7 @@ describe('tidemark status', () => {
     expect(code).toBe(0)
     expect(stdout).toContain(`\nThe authority ${idOf('primary')} names ${idOf('primary')} as the primary.\n`)
     const refused = await cli.run(['status', '--authority', 'mysql://a:sesame@db', ...cluster.urls])
-    expect(refused).toMatchObject({ code: 2, stderr: expect.stringMatching(/a URL of authority begins with mysql:/) })
+    expect(refused).toMatchObject({ code: 2, stderr: expect.stringMatching(/an authority URL begins with mysql:/) })
     expect(refused.stderr).not.toContain('sesame')
   })
 

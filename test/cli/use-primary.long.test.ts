@@ -92,7 +92,7 @@ test('a standby, or a server that does not answer, cannot be chosen', async () =
   await cluster.stop('primary')
   const silent = await usePrimary('primary')
   expect([silent.code, silent.stdout]).toEqual([1, ''])
-  expect(silent.stderr).toMatch(/does not answer: .*ECONNREFUSED.*Nothing has changed\./)
+  expect(silent.stderr).toMatch(/is unreachable or rejected the connection: .*ECONNREFUSED.*Nothing has changed\./)
 })
 
 test('without the right to leave a decision for older releases, it says which one is missing', async () => {
@@ -123,7 +123,7 @@ test('URLs of another system or another database are refused', async () => {
   await using other = await startCluster({ replicas: 0 })
   const primary = cluster.url('primary')
   const foreign = await cli.run(['use-primary', idOf('primary'), primary, other.url('primary')])
-  expect(foreign).toMatchObject({ code: 1, stdout: '', stderr: expect.stringMatching(/belongs to another system/) })
+  expect(foreign).toMatchObject({ code: 1, stdout: '', stderr: expect.stringMatching(/belongs to a different cluster/) })
   const elsewhere = new URL(cluster.url('replica-1'))
   elsewhere.pathname = '/template1'
   const mixed = await cli.run(['use-primary', idOf('primary'), primary, elsewhere.href])

@@ -45,7 +45,9 @@ describeEachFlavor('verify', flavor => {
       expect([code, stderr.includes('sesame')]).toEqual([1, false])
       return stderr
     }
-    expect(await refusal()).toMatch(/may not make .* lag .*GRANT REPLICATION CLIENT, REPLICATION_SLAVE_ADMIN/)
+    expect(await refusal()).toMatch(
+      /lacks permission to pause replication on .*GRANT REPLICATION CLIENT, REPLICATION_SLAVE_ADMIN/,
+    )
     await grant(
       `${flavor === 'mysql' ? 'REPLICATION CLIENT, REPLICATION_SLAVE_ADMIN' : 'REPLICA MONITOR, REPLICATION SLAVE ADMIN'} ON *.*`,
     )

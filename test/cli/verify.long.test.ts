@@ -74,11 +74,11 @@ describe('on a cluster of its own', () => {
       )
     }
     // Which of the two misses how much, is the lag's affair; that together they do, is the verdict's.
-    expect(lines[PATHS.length]).toMatch(/^control replica-1 \(no fence\) +[1-9]\d* +\d+ /)
-    expect(lines[PATHS.length + 1]).toMatch(/^control replica-2 \(no fence\) +[1-9]\d* +\d+ /)
-    expect(lines[PATHS.length + 2]).toMatch(/^control latest \(no fence\) +[1-9]\d* +[1-9]\d* /)
+    expect(lines[PATHS.length]).toMatch(/^control replica-1 \(without Tidemark\) +[1-9]\d* +\d+ /)
+    expect(lines[PATHS.length + 1]).toMatch(/^control replica-2 \(without Tidemark\) +[1-9]\d* +\d+ /)
+    expect(lines[PATHS.length + 2]).toMatch(/^control latest \(without Tidemark\) +[1-9]\d* +[1-9]\d* /)
     expect(verdictOf(report).text).toMatch(
-      /^The guarantee holds: none of \d+ fenced reads on 34 paths missed a write; without a fence [1-9]\d* of \d+ did\.$/,
+      /^The guarantee holds: none of \d+ reads through Tidemark on 34 paths missed a write; without Tidemark, [1-9]\d* of \d+ did\.$/,
     )
     expect(report).toMatchObject({ conclusive: true, inconclusive: [], violations: 0, lag: 'injected', skipped: [] })
     expect(report.control.violations).toBeGreaterThan(0)
@@ -118,7 +118,9 @@ describe('on a cluster of its own', () => {
     try {
       broken.patch('core/node/node.js', 'this.applied >= offset', 'true')
       const { code, stdout, stderr } = await broken.run(['verify', '--embedded', '--duration', '16'])
-      expect(stderr).toMatch(/^The guarantee does not hold: \d+ violations in \d+ fenced reads\. That must never happen\.\n$/)
+      expect(stderr).toMatch(
+        /^The guarantee does not hold: \d+ violations in \d+ reads through Tidemark\. That must never happen\.\n$/,
+      )
       expect(code).toBe(1)
       expect(stdout).toMatch(/^(?!control)[^:]+\S {2,}\d+ +\d+ +[1-9]\d* /m)
       // What does not go by that rule is not blamed.
@@ -284,7 +286,7 @@ describe('on a cluster that was there before', () => {
     const injecting = await cli.run(['verify', ...asApp, '--inject', '--duration', '2'])
     expect([injecting.code, injecting.stdout]).toEqual([1, ''])
     expect(injecting.stderr).toMatch(
-      /the user app may not make .* lag.*GRANT EXECUTE ON FUNCTION pg_wal_replay_pause\(\).* TO "app"/,
+      /the user app lacks permission to pause or delay replay on .*GRANT EXECUTE ON FUNCTION pg_wal_replay_pause\(\).* TO "app"/,
     )
     await cluster.query('primary', 'grant pg_monitor to app')
     await cluster.caughtUp()
@@ -344,7 +346,7 @@ test('without any lag the run proves nothing: exit code 2', LONG, async () => {
   )
   const args = ['--primary', cluster.url('primary'), '--replica', cluster.url('replica-1'), '--duration', '2']
   const { code, stdout, stderr } = await cli.run(['verify', ...args, '--json'])
-  expect(stderr).toMatch(/^Nothing is proved: none of \d+ reads without a fence missed a write/)
+  expect(stderr).toMatch(/^Inconclusive: none of \d+ reads without Tidemark missed a write/)
   expect(code).toBe(2)
   expect(JSON.parse(stdout)).toMatchObject({ conclusive: false, violations: 0, control: { violations: 0 } })
 })

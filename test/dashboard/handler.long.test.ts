@@ -132,9 +132,7 @@ describe('the stream', () => {
     ])
     const at = (event: typeof first) => (event!.data as { point: { at: number } }).point.at
     expect(at(second)).toBeGreaterThan(at(first))
-    await expect(db.session(undefined, { ladder: [notReady({ retryAfterMs: 1 })] }).query('SELECT 1')).rejects.toThrow(
-      /try again/,
-    )
+    await expect(db.session(undefined, { ladder: [notReady({ retryAfterMs: 1 })] }).query('SELECT 1')).rejects.toThrow(/retry in/)
     const [, after] = await events(2)
     expect((after!.data as { numbers: { refused: number } }).numbers.refused).toBe(1)
   })
@@ -182,7 +180,7 @@ describe('where a read would go', () => {
     try {
       await session.query('INSERT INTO seen VALUES (1)')
       const behind = await said({ token: session.token() })
-      expect(behind.needs).toMatch(/^It needs a server that has applied \d+\/1@\d+\.$/)
+      expect(behind.needs).toMatch(/^It needs a server that has applied \w+\/\w+, timeline 1\.$/)
       expect(behind.steps[0]).toMatchObject({ rung: 'fastest' })
       expect(behind.steps.map(step => step.says).join()).toContain('replica-1 is at')
     } finally {

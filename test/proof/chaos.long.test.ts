@@ -109,7 +109,7 @@ test.each([
   [['--rounds', '1.5'], '--rounds must be a whole number'],
   [['--faults', 'cut,rain'], "there is no 'rain'; expected one of kill, freeze"],
   [['--seed', 'x'], '--seed must be a whole number'],
-  [['--regions', '--rounds', '1'], '--rounds is of no use with --regions'],
+  [['--regions', '--rounds', '1'], '--rounds cannot be used with --regions'],
   [['--regions', '--faults', 'cut'], "there is no 'cut'; expected one of distance, partition"],
   [['--proxy', '--engine', 'mysql'], '--proxy needs PostgreSQL'],
   [['now'], "Unexpected argument 'now'"],

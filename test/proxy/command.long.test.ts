@@ -72,7 +72,7 @@ test.each<[string[], RegExp, NodeJS.ProcessEnv?]>([
   [['mysql://app:s3cret@127.0.0.1:1/app'], /begins with mysql:/],
   [[URL_1, '--listen', 'everywhere'], /--listen must be HOST:PORT or PORT/],
   [[URL_1, '--listen', '0.0.0.0:0'], /give --tls-cert and --tls-key, or --allow-plaintext/],
-  [[URL_1, '--tls-cert', import.meta.filename], /--tls-cert and --tls-key need each other/],
+  [[URL_1, '--tls-cert', import.meta.filename], /--tls-cert and --tls-key must be used together/],
   [[URL_1, '--tls-cert', import.meta.filename, '--tls-key', import.meta.filename], /TLS cannot be set up/],
   [[URL_1, '--users', '/not/there'], /--users names a file that cannot be read \(ENOENT\)/],
   [[URL_1, '--users', import.meta.filename], /line 1: expected "user" "password"/],

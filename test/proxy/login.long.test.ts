@@ -145,7 +145,9 @@ describe('a user logs in', () => {
   test('without a password, if the URL has none and all is on this machine', async () => {
     const nodes = [cluster.url('primary').replace(/\/\/.*@/, '//trusted@')]
     expect(await userOf(open({ user: 'trusted', password: '' }, await another({ nodes, users: undefined })))).toBe('trusted')
-    await expect(start({ nodes, users: undefined, host: '0.0.0.0', allowPlaintext: true })).rejects.toThrow('nobody could log in')
+    await expect(start({ nodes, users: undefined, host: '0.0.0.0', allowPlaintext: true })).rejects.toThrow(
+      'no client would be able to log in',
+    )
   })
 })
 

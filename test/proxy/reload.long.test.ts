@@ -149,10 +149,12 @@ test('a broken file is refused, and every old value stays', async () => {
     [{ servers: '' }, 'lists no server'],
     [{ servers: replica }, 'which is the primary'],
     [{ servers: changed(primary, { password: 'typo' }) }, 'password authentication failed'],
-    [{ servers: changed(primary, { pathname: 'template1' }) }, 'needs a restart'],
+    [{ servers: changed(primary, { pathname: 'template1' }) }, 'requires a restart'],
   ]
   for (const [files, cause] of cases) {
-    expect(await proxy.reload({ ...good, users: '"ann" "other"', ...files })).toMatch(new RegExp(`old values stay: .*${cause}`))
+    expect(await proxy.reload({ ...good, users: '"ann" "other"', ...files })).toMatch(
+      new RegExp(`previous values remain in effect: .*${cause}`),
+    )
     await untilOnReplica(await clientOf(urlAt(proxy.port, 'ann')))
   }
   proxy.child.kill('SIGTERM')

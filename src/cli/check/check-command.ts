@@ -45,7 +45,7 @@ export const checkCommand: Command = {
     if (values.json === true) terminal.print(JSON.stringify({ ...report, inconclusive }, null, 2))
     else print(report, terminal)
     if (inconclusive) {
-      const advice = 'Inconclusive: the history has nothing to judge. Check that reads and writes were recorded.'
+      const advice = 'Inconclusive: the history has nothing to check. Check that reads and writes were recorded.'
       if (values.json !== true) terminal.print('', terminal.paint('yellow', advice))
       return EXIT.INCONCLUSIVE
     }
@@ -85,7 +85,7 @@ function print(report: HistoryReport, terminal: Terminal): void {
   const { counts, lostWrites, violations, violationCount } = report
   terminal.print(
     `${counts.operations} operations (${counts.reads} with reads, ${counts.writes} with writes) of ${counts.sessions} sessions ` +
-      `on ${counts.keys} keys; ${counts.failed} failed, ${counts.unknown} without an answer`,
+      `on ${counts.keys} keys; ${counts.failed} failed, ${counts.unknown} without a response`,
     ...(lostWrites.total === 0
       ? []
       : [`${lostWrites.total} acknowledged writes lost: ${lostWrites.reported} reported, ${lostWrites.unreported} not`]),
@@ -109,7 +109,7 @@ function verdicts({ rules }: HistoryReport, paint: Paint): string[] {
   ] as const
   const rows = RULE_NAMES.map(rule => {
     const { verdict, checked, violations, undecided } = rules[rule]
-    const [text, style] = checked === 0 ? (['nothing to judge', 'dim'] as const) : MARKS[verdict]!
+    const [text, style] = checked === 0 ? (['nothing to check', 'dim'] as const) : MARKS[verdict]!
     return [rule, { text, style }, String(checked), String(violations), String(undecided)]
   })
   return table(columns, rows, paint)

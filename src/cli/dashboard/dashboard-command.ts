@@ -19,8 +19,8 @@ const HELP = `Serves the dashboard for a cluster, without an application.
 
 Usage: tidemark dashboard URL… [options]
 
-Connects to each node as the user in its URL (postgres://…, mysql://… or mariadb://…),
-and shows its role, lag and staleness. The page is read-only.
+Connects to each server as the user in its URL (postgres://…, mysql://… or mariadb://…),
+and shows its role and replication lag. The page is read-only.
 
 The page shows no reads or writes, because it only counts those of its own process. To see your traffic, mount
 dashboard(db) in the application.
@@ -48,7 +48,7 @@ export const dashboardCommand: Command = {
     const port = wholeNumber('--port', values.port, DEFAULT_PORT, 0, 65_535)
     const host = values.host ?? '127.0.0.1'
     const secret = terminal.env.TIDEMARK_SECRET || randomBytes(32).toString('base64url')
-    terminal.progress('Asking the nodes …')
+    terminal.progress('Querying the servers …')
     const onWarning = (message: string) => terminal.warn(`warning: ${message}`)
     const tidemark = engineOf(nodes[0]!).name === 'postgres' ? onPostgres : onMysql
     const db = await tidemark({ name: values.name ?? 'cluster', nodes, secret, logger: { warn: onWarning } }).catch(asUsage)

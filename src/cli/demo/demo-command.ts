@@ -108,7 +108,7 @@ function checkTogether(values: Values): void {
   } as const
   for (const other of ['once', 'regions', 'proxy'] as const) {
     const option = useless[other].find(each => values[each] !== undefined)
-    if (values[other] === true && option !== undefined) throw new UsageError(`--${option} is of no use with --${other}`)
+    if (values[other] === true && option !== undefined) throw new UsageError(`--${option} cannot be used with --${other}`)
   }
 }
 

@@ -97,7 +97,7 @@ export function judge(scores: readonly Score[], primary: string, preset: PresetN
     }
   }
   if (tidemark.ownReads === 0 || anyReplica.violations === 0) {
-    const text = `Nothing is proved: with any replica ${anyReplica.violations} of ${anyReplica.ownReads} reads missed the author’s own write. Try a larger --lag.`
+    const text = `Inconclusive: with any replica ${anyReplica.violations} of ${anyReplica.ownReads} reads missed the author’s own write. Try a larger --lag.`
     return { kind: 'inconclusive', text }
   }
   const text = `With any replica ${anyReplica.violations} of ${anyReplica.ownReads} own reads missed the author’s write; with Tidemark none of ${tidemark.ownReads}, and replicas served ${percentage(tidemark, primary)} of all reads.`

@@ -11,10 +11,10 @@ import { NoPrimaryError } from '../../engines/postgres/index.js'
  */
 export function outageOf(error: unknown): string | undefined {
   if (error instanceof NoPrimaryError) return 'there is no primary at the moment'
-  if (error instanceof NotAppliedError) return 'the write is stored, but too few nodes had it in time'
-  if (error instanceof NotReadyError || error instanceof NotServedError) return 'no node that has your photos can be reached'
+  if (error instanceof NotAppliedError) return 'the write is stored, but too few servers had it in time'
+  if (error instanceof NotReadyError || error instanceof NotServedError) return 'no server that has your photos can be reached'
   // `true`: judge the error like a standby's. A pool may still have a connection to a node that has changed its role.
-  if ((rerouteReasonOf(error, true) ?? mysql.rerouteReasonOf(error, true)) !== undefined) return 'the node that was asked is down'
-  if (isDriverTimeout(error)) return 'the server that was asked does not answer'
+  if ((rerouteReasonOf(error, true) ?? mysql.rerouteReasonOf(error, true)) !== undefined) return 'the chosen server is down'
+  if (isDriverTimeout(error)) return 'the chosen server does not respond'
   return undefined
 }

@@ -8,10 +8,11 @@ export const ABOUT_PRESET: Readonly<Record<PresetName, string>> = {
   'leader-reads': 'After a post, its author reads from the primary until every replica has the post.',
   'token-fence': 'Reads wait up to a second for a replica that has the author’s posts; then the primary serves.',
   quorum:
-    'A post succeeds when a majority of the nodes has it, and reads ask a majority. If replicas lag by a second, posts fail.',
+    'A post succeeds when a majority of the servers has it, and reads query a majority. If replicas lag by a second, posts fail.',
   'write-through-cache':
     'After a post, the author’s profile comes from the primary once, then from memory, until a replica has the post.',
-  'fence-on-write': 'A post returns when every node has it, or after a second. While a node is down, each post takes a second.',
+  'fence-on-write':
+    'A post returns when every server has it, or after a second. While a server is down, each post takes a second.',
   fastest: 'Reads go to a replica that has the author’s posts, after a short wait if needed. Otherwise the primary serves.',
   'two-level': 'Reads wait up to 50 ms for a replica that has the author’s posts; then the primary serves.',
 }

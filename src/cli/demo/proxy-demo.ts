@@ -31,7 +31,7 @@ export async function runProxyDemo(options: ProxyDemoOptions, terminal: Terminal
         '',
         `  psql ${terminal.paint('bold', proxy.url)}`,
         '',
-        'A read sees your write at once. A moment later a replica serves it, as SHOW tidemark.last tells:',
+        'A read sees your write at once. A moment later a replica serves it, as SHOW tidemark.last shows:',
         '',
         `  psql ${proxy.url} ${POST} ${LOOK} -c "show tidemark.last"`,
         '',

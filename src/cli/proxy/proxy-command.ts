@@ -73,7 +73,9 @@ export const proxyCommand: Command = {
     }
     terminal.onHangUp = () => {
       if (terminal.signal.aborted) return
-      starting.then(reload).catch(error => logger.warn(`nothing was reloaded, and the old values stay: ${describeError(error)}`))
+      starting
+        .then(reload)
+        .catch(error => logger.warn(`nothing was reloaded, and the previous values remain in effect: ${describeError(error)}`))
     }
     const proxy = await starting.catch(error => {
       // With a cause, a server has not answered. The command line may be right.

@@ -33,7 +33,7 @@ export const PROXY_METRICS: readonly ProxyMetric[] = [
   {
     name: 'tidemark_proxy_failures_total',
     kind: 'Counter',
-    help: 'Connections that ended with an error after their login, and reads that a replica broke off, by SQLSTATE.',
+    help: 'Connections that ended with an error after their login, and reads that a replica aborted, by SQLSTATE.',
     labels: ['code'],
     samples: ({ failures }) => byCode(failures, ['08006', '40001', '57P01', '57P03']),
   },

@@ -55,7 +55,7 @@ export function parseServersFile(bytes: Buffer, fileName: string, hasOtherUrls =
 function checked(text: string): string {
   const urls = splitUrls(text).map(withLibpqModes)
   if (/\s|\\n|["”]$/.test(text))
-    throw new ConfigurationError('expected a URL, or "balanced" and a URL, and nothing behind it; write a space in a URL as %20')
+    throw new ConfigurationError('expected a URL, or "balanced" and a URL, and nothing after it; write a space in a URL as %20')
   for (const connectionString of urls) {
     destinationOf(connectionString)
     checkTls({ connectionString }, requireDriver())

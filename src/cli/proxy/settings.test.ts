@@ -16,8 +16,8 @@ test.each([
 })
 
 test.each([
-  [`${TWO} balanced`, 'nothing behind it'],
-  [`${TWO}\\n`, 'nothing behind it'],
+  [`${TWO} balanced`, 'nothing after it'],
+  [`${TWO}\\n`, 'nothing after it'],
   [`${TWO}no-replicas`, 'alone on its line'],
   [`${TWO} no-replicas`, 'alone on its line'],
   ['no-replicas=false', 'alone on its line'],

@@ -63,12 +63,12 @@ export function settingsOf(args: readonly string[], env: NodeJS.ProcessEnv, warn
     throw new UsageError(`Expected the servers' URLs, such as postgres://user:password@host/database, or ${variableOf('urls')}`)
   }
   const [cert, key] = [read('tls-cert', fileOf), read('tls-key', fileOf)]
-  if ((cert === undefined) !== (key === undefined)) throw new UsageError('--tls-cert and --tls-key need each other')
+  if ((cert === undefined) !== (key === undefined)) throw new UsageError('--tls-cert and --tls-key must be used together')
   const authority = read('authority', (_, text) => text)
   /** What keeps replicas off. A flag or a variable comes first, since no reload takes it back. */
   const offBy =
     read('no-replicas', (where, text) => (flagOf(where, text) ? `${where}, until a restart without it` : undefined)) ??
-    (listed?.noReplicas && 'the line no-replicas in the file of --servers')
+    (listed?.noReplicas && 'the line no-replicas in the --servers file')
   const options: ProxyOptions = {
     nodes,
     balanced,
@@ -115,7 +115,7 @@ function fileOf(where: string, path: string): Buffer {
     return readFileSync(path)
   } catch (error) {
     // A variable may hold the key itself by mistake.
-    const shown = /\n|-----|"|:\/\//.test(path) ? 'its value is no file name' : `'${path}'`
+    const shown = /\n|-----|"|:\/\//.test(path) ? 'its value is not a file name' : `'${path}'`
     throw new UsageError(`${where} names a file that cannot be read (${(error as NodeJS.ErrnoException).code}): ${shown}`)
   }
 }
@@ -130,7 +130,7 @@ function secretsOf(text = ''): string[] | undefined {
   if (text.trim() === '') return undefined
   const secrets = text.split(/,\s*/)
   if (secrets.every(secret => Buffer.byteLength(secret) >= 16)) return secrets
-  throw new UsageError(`${variableOf('secret')} must be a secret of at least 16 bytes, or several with commas between them`)
+  throw new UsageError(`${variableOf('secret')} must be a secret of at least 16 bytes, or a comma-separated list of them`)
 }
 
 function parsed<T>(where: string, path: string, parser: (bytes: Buffer) => T): T {

@@ -125,7 +125,7 @@ function meaning(token: ExplainedToken): string[] {
   const { writes, reads, uncertain } = token
   if (uncertain) {
     lines.push(
-      'The holder may have a write with an unknown position. So Tidemark asks the primary for its position before the next read.',
+      'The holder may have a write with an unknown position. Tidemark therefore queries the position of the primary before the next read.',
     )
   } else if (writes.length === 0) {
     lines.push('The holder has no write that a replica may lack. Any healthy replica may serve its reads.')

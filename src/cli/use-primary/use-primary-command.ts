@@ -70,7 +70,7 @@ export const usePrimaryCommand: Command = {
     }
     if (engineOf(urls[0]!).name !== 'postgres') {
       throw new UsageError(
-        'MySQL and MariaDB store no decision. Set read_only = ON on every server but the primary, or use an authority',
+        'This command needs PostgreSQL, because MySQL and MariaDB store no decision. Set read_only = ON on every server but the primary, or use an authority',
       )
     }
     const specs = specsOf(urls)
@@ -121,7 +121,7 @@ async function ask({ id: name, clientConfig }: PostgresNodeSpec, driver: Driver)
  */
 function checked(name: string, servers: readonly Server[]): Answer {
   const chosen = servers.find(server => server.name === name)!
-  if ('problem' in chosen) throw refusal(`${name} does not answer: ${chosen.problem}`)
+  if ('problem' in chosen) throw refusal(`${name} is unreachable or rejected the connection: ${chosen.problem}`)
   const { answer } = chosen
   if (answer.recovering) {
     throw refusal(`${name} is a standby. To make it the primary, promote it first: SELECT pg_promote()`)
@@ -129,7 +129,7 @@ function checked(name: string, servers: readonly Server[]): Answer {
   for (const other of servers) {
     if ('problem' in other) continue
     const { system, database } = other.answer
-    if (system !== answer.system) throw refusal(`${other.name} belongs to another system than ${name}. Remove its URL`)
+    if (system !== answer.system) throw refusal(`${other.name} belongs to a different cluster than ${name}. Remove its URL`)
     if (database !== answer.database) {
       throw refusal(
         `the URLs name the databases ${answer.database} and ${database}. Use the one that the application connects to`,
@@ -162,7 +162,7 @@ async function leave({ id, clientConfig }: PostgresNodeSpec, user: string, decis
     const { code, severity } = error as { code?: string; severity?: string }
     // The connection broke before the server answered. So the server may or may not have stored that it is the primary.
     if (severity === undefined)
-      throw new Error(`${id} has not answered (${describeError(error)}). Run this again`, { cause: error })
+      throw new Error(`${id} did not respond (${describeError(error)}). Run this command again`, { cause: error })
     const advice =
       code === '42501' && decision.asObject
         ? `. As a superuser, run: GRANT EXECUTE ON FUNCTION lo_create(oid) TO ${quoted(user)}`
@@ -189,13 +189,13 @@ function describe(name: string, database: string, others: readonly Other[]): str
       return [`${node} also accepts writes, but Tidemark no longer sends it any. Stop it, and rebuild it as a standby.`]
     if (state === 'silent')
       return [
-        `${node} does not answer: ${printable(problem)}. If it was the primary, rebuild it as a standby before you use it again.`,
+        `${node} is unreachable or rejected the connection: ${printable(problem)}. If it was the primary, rebuild it as a standby before you use it again.`,
       ]
     return []
   })
   return [
     `${name} is the primary now, for all processes that use the database ${printable(database)}.`,
-    'They follow within seconds, idle processes at their next request. Each writes one line to its log.',
+    'They switch within seconds, or at their next request if they are idle. Each logs the change.',
     "Processes with the option 'authority' do not follow: change the primary at the authority.",
     ...lines,
   ]

@@ -18,17 +18,17 @@ const LOCAL_SHARE = 0.99
 /** The result of the run in one sentence. */
 export function verdictOf({ violations, conclusive, inconclusive, reads, paths, control, regions }: VerifyReport): Verdict {
   if (violations > 0) {
-    const text = `The guarantee does not hold: ${violations} violations in ${reads} fenced reads. That must never happen.`
+    const text = `The guarantee does not hold: ${violations} violations in ${reads} reads through Tidemark. That must never happen.`
     return { kind: 'violated', text }
   }
   if (regions?.equalAfterMs === null) return { kind: 'violated', text: 'The regions still differed 10 s after the last request.' }
   if (regions !== undefined && regions.followers.local < LOCAL_SHARE * regions.followers.reads) {
     return { kind: 'violated', text: `Only ${localOf(regions)}.` }
   }
-  if (!conclusive) return { kind: 'inconclusive', text: `Nothing is proved: ${inconclusive.join('; ')}.` }
+  if (!conclusive) return { kind: 'inconclusive', text: `Inconclusive: ${inconclusive.join('; ')}.` }
   const text =
-    `The guarantee holds: none of ${reads} fenced reads on ${paths.length} paths missed a write; ` +
-    `without a fence ${control.violations} of ${control.reads} did.`
+    `The guarantee holds: none of ${reads} reads through Tidemark on ${paths.length} paths missed a write; ` +
+    `without Tidemark, ${control.violations} of ${control.reads} did.`
   return { kind: 'holds', text }
 }
 
@@ -43,7 +43,7 @@ const COLUMNS: readonly Column[] = [
 export function describeReport(report: VerifyReport & Pick<Target, 'changed'>, paint: Paint): string[] {
   const { paths, control, skipped, regions, counterexamples } = report
   const controls = control.replicas.map(({ path, reads, violations, stalenessMs }): Cell[] => [
-    { text: `${path} (no fence)`, style: 'dim' },
+    { text: `${path} (without Tidemark)`, style: 'dim' },
     String(reads),
     '',
     { text: String(violations), style: violations > 0 ? 'green' : 'yellow' },

@@ -116,7 +116,7 @@ async function verifyCluster(
 /** With `--embedded`, the run starts servers of its own. So options for the user's servers throw a {@link UsageError}. */
 function refuseAddresses({ primary, replica, balanced, inject }: Values): void {
   for (const [option, value] of Object.entries({ primary, replica: replica?.[0], balanced, inject: inject || undefined })) {
-    if (value !== undefined) throw new UsageError(`--${option} is of no use with --embedded, which starts a cluster of its own`)
+    if (value !== undefined) throw new UsageError(`--${option} cannot be used with --embedded, which starts its own cluster`)
   }
 }
 
@@ -132,16 +132,16 @@ function targetOf(values: Values): (signal: AbortSignal) => Promise<Target> {
   }
   for (const option of ['engine', 'apply'] as const) {
     if (values[option] !== undefined)
-      throw new UsageError(`--${option} needs --embedded. For your own cluster, the URLs tell the engine`)
+      throw new UsageError(`--${option} needs --embedded. For your own cluster, the URLs determine the engine`)
   }
-  if (regions) throw new UsageError('--regions needs --embedded: it starts regions of its own')
+  if (regions) throw new UsageError('--regions needs --embedded, because it starts its own regions')
   if (primary === undefined || replica.length === 0) {
     throw new UsageError('Expected --embedded, or --primary URL and --replica URL for each replica')
   }
   try {
     const engine = engineOf(primary)
     const nodes = engine.nodesOf([primary, ...replica])
-    if (nodes.length < 2) throw new UsageError('Expected --replica URL with another server than the primary')
+    if (nodes.length < 2) throw new UsageError('Expected --replica URL with a server other than the primary')
     const balancedUrl = balanced === undefined ? undefined : engine.nodesOf([balanced])[0]!.url
     return () => givenTarget({ nodes, balancedUrl, inject }, engine)
   } catch (error) {

@@ -80,7 +80,7 @@ test('when the primary falls silent, the authority is asked at once, then at mos
   const count = await world.askedWithin(MINUTE_MS)
   expect(count).toBeGreaterThanOrEqual(45)
   expect(count).toBeLessThanOrEqual(90)
-  expect(world.warnings).toEqual(['the authority did not name a usable primary: no leader. Its last answer still applies: p.'])
+  expect(world.warnings).toEqual(['the authority did not name a usable primary: no leader. Its last response still applies: p.'])
 })
 
 test.each([10, 3_000])('a server whose role keeps changing causes no flood of queries that take %i ms', async answerMs => {
@@ -115,7 +115,7 @@ test('before the first answer of the authority, no node is the primary', async (
   world.cluster.observe(world.cluster.node('p'), answer('primary', 100, 0))
   await world.start()
   expect(world.cluster.primary).toBeUndefined()
-  expect(world.cluster.node('p').problem?.reason).toMatch(/the authority names \(it has not answered yet/)
+  expect(world.cluster.node('p').problem?.reason).toMatch(/the authority names \(it has not responded yet/)
   world.says = 'p'
   await world.clock.advance(2_500)
   expect(world.cluster.primary?.id).toBe('p')
@@ -181,5 +181,5 @@ test('after an idle time, a silent authority delays requests only for one time-o
   const waited = world.follower.start().then(() => world.clock.now() - from)
   await world.clock.advance(MINUTE_MS)
   expect(await waited).toBe(1_000)
-  expect(world.warnings).toEqual([expect.stringContaining('no answer within 5000 ms. Its last answer still applies: p')])
+  expect(world.warnings).toEqual([expect.stringContaining('no answer within 5000 ms. Its last response still applies: p')])
 })

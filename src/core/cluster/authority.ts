@@ -32,8 +32,8 @@ export interface Authority {
   /** Its name in messages. Must not contain a password. */
   readonly name: string
   /**
-   * Asks the authority which server is the primary now. Rejects with the reason if the authority gives no answer.
-   * `signal` aborts after five times `pollTimeoutMs` at the latest. Several calls may run at once.
+   * Queries the authority for the current primary. Rejects with the reason if the authority does not name one. `signal`
+   * aborts after five times `pollTimeoutMs` at the latest. Several calls may run at once.
    */
   ask(signal: AbortSignal): Promise<ChosenServer>
 }
@@ -42,7 +42,10 @@ export interface Authority {
 export interface ChosenServer {
   /** Its name in messages. */
   readonly name: string
-  /** Whether `node` is the server that the authority has named. Compares what is known of both, and asks no server. */
+  /**
+   * Whether `node` is the server that the authority has named. It compares the known state of both, without querying a
+   * server.
+   */
   isAt(node: Node): boolean
 }
 
@@ -114,7 +117,7 @@ export class AuthorityFollower {
   constructor(authority: Authority, context: FollowerContext) {
     this.#authority = authority
     this.#context = context
-    this.#named = this.#nobody('it has not answered yet')
+    this.#named = this.#nobody('it has not responded yet')
     this.#appoint()
     for (const node of context.cluster.nodes) this.#notice(node)
     context.cluster.onChange(node => this.#notice(node))
@@ -295,9 +298,9 @@ export class AuthorityFollower {
       this.#named = node
     } else {
       // The node that was named before is not the primary any more either: the authority has replaced it.
-      const problem = `${chosen.name} is not among the reachable nodes`
+      const problem = `${chosen.name} is not among the reachable servers`
       this.#named = this.#nobody(problem)
-      this.#report(problem, problem, 'Writes are refused. Add that server to the nodes, or fix the connection to it')
+      this.#report(problem, problem, 'Writes are refused. Add that server to the configuration, or fix the connection to it')
     }
     this.#appoint()
   }
@@ -307,10 +310,10 @@ export class AuthorityFollower {
     const problem = describe(cause)
     const { primary } = this.status
     if (primary === undefined && this.#warned === undefined) {
-      this.#named = this.#nobody(`it has not answered yet: ${problem}`)
+      this.#named = this.#nobody(`it has not responded yet: ${problem}`)
       this.#appoint()
     }
-    const effect = primary === undefined ? 'Writes are refused until it answers' : `Its last answer still applies: ${primary}`
+    const effect = primary === undefined ? 'Writes are refused until it responds' : `Its last response still applies: ${primary}`
     this.#report(problem, 'silent', effect)
   }
 

@@ -44,14 +44,14 @@ export class ClusterPositions extends NodeList {
     this.numbering?.noteCommit(lineage, offset, sentAt)
   }
 
-  /** Whether positions in this lineage are those of the present primary. With GTIDs there may be several. */
+  /** Whether the current primary writes this timeline. With GTIDs, it may write several. */
   isWritten(lineage: string): boolean {
     return lineage === this.lineage || (this.term !== undefined && lifePart(lineage) === this.term.incarnationHash)
   }
 
   /**
-   * The position of the server that gave this answer. On a primary it includes every commit. With GTIDs, it
-   * also includes everything that a replica's readers have seen. `undefined`: the answer has none.
+   * The server's position in this observation. On a primary it includes every commit. With GTIDs, it also includes everything
+   * that a replica's readers have seen. `undefined` if the observation has no position.
    */
   positionOf(seen: Observation): Position | undefined {
     if (isGtidSnapshot(seen)) return this.numbering?.positionOf(seen)
@@ -59,14 +59,14 @@ export class ClusterPositions extends NodeList {
     return epoch === undefined || applied === undefined ? undefined : Position.at(lineageOf(system, epoch), applied)
   }
 
-  /** How far `node` is proven to have applied the lineages that the primary writes, or an older timeline. */
+  /** How far `node` is proven to have applied the timelines that the primary writes, or an older timeline. */
   appliedOn({ lineage, applied, executed, origins }: Node): Position | undefined {
     if (executed !== undefined)
       return origins !== undefined && origins === this.term?.uuids ? this.numbering!.appliedBy(executed) : undefined
     return lineage === undefined || applied === undefined ? undefined : Position.at(lineage, applied)
   }
 
-  /** Whether a server's answer proves by itself that the server had applied these positions. */
+  /** Whether this observation alone proves that the server had applied these positions. */
   proves(seen: Observation, entries: readonly PositionEntry[]): boolean {
     if (isGtidSnapshot(seen)) return this.numbering?.proves(seen, entries) === true
     return !this.rivalTimelines.isWriting && entries.every(({ lineage, offset }) => hadApplied(seen, lineage, offset))
@@ -103,8 +103,8 @@ export class ClusterPositions extends NodeList {
   }
 
   /**
-   * The greatest possible age of the data on `node`, in milliseconds: how long ago the primary was at the node's
-   * position. 0 for the primary; `undefined` if it is not known.
+   * An upper bound on the replication lag of `node`, in milliseconds: how long ago the primary was at the node's position. 0
+   * for the primary; `undefined` if it is not known.
    */
   stalenessMs(node: Node, now: number): number | undefined {
     if (node === this.primary) return 0

@@ -10,7 +10,7 @@ describe('rule 1: positions within one life of a node', () => {
     const node = newCluster().node('r1')
     expect(node.usable).toBe(false)
     expect(node.hasApplied(T1, 0n)).toBe(false)
-    expect(node.problem?.reason).toBe('not heard of yet')
+    expect(node.problem?.reason).toBe('has not responded yet')
   })
 
   test('an applied position counts in its own history only', () => {
@@ -158,7 +158,7 @@ describe('losing nodes', () => {
   })
 
   test('an unknown node is a RangeError that names the known ones', () => {
-    expect(() => newCluster(1).node('r9')).toThrow(/no node "r9"; the nodes are p, r1/)
+    expect(() => newCluster(1).node('r9')).toThrow(/no server "r9"; the servers are p, r1/)
   })
 })
 
@@ -259,7 +259,7 @@ describe('rule 8: there is one primary', () => {
     // A dispute is logged only when no further answer is awaited.
     expect(cluster.primary).toBeUndefined()
     expect(cluster.isContested).toBe(false)
-    expect(cluster.dispute).toMatch(/^r1 \(timeline 2\) and r2 \(timeline 2\) take writes, and standbys may follow either/)
+    expect(cluster.dispute).toMatch(/^r1 \(timeline 2\) and r2 \(timeline 2\) accept writes, and standbys may follow either/)
     fallSilent(cluster, wrong)
     expect(cluster.decision?.node.id).toEqual(right)
     expect(cluster.dispute).toBeUndefined()
@@ -284,7 +284,7 @@ describe('rule 8: there is one primary', () => {
     // A dispute is logged only when no further answer is awaited.
     expect(cluster.primary).toBeUndefined()
     expect(cluster.isContested).toBe(false)
-    expect(cluster.dispute).toMatch(/^r1 \(timeline 2\) and r2 \(timeline 2\) take writes, and no standby follows either/)
+    expect(cluster.dispute).toMatch(/^r1 \(timeline 2\) and r2 \(timeline 2\) accept writes, and no standby follows either/)
     fallSilent(cluster, 'r2')
     expect(primaryOf(cluster)).toEqual(['r1', T2])
   })
@@ -349,7 +349,7 @@ describe('rule 8: there is one primary', () => {
       for (const cluster of [started(old, promoted), started(old, promoted, loyal, { ...loyal, epoch: 2 })]) {
         expect(cluster.primary).toBeUndefined()
         for (const reason of reasons(cluster).slice(0, 2))
-          expect(reason).toMatch(/: p \(timeline 1\) and r1 \(timeline 2\) take writes/)
+          expect(reason).toMatch(/: p \(timeline 1\) and r1 \(timeline 2\) accept writes/)
         expect(cluster.nodes.slice(0, 2).map(({ usable }) => usable)).toEqual([false, false])
       }
       // The first evidence decides.
@@ -363,7 +363,7 @@ describe('rule 8: there is one primary', () => {
       const cluster = started(answer('primary', 100, 0), answer('replica', undefined, 0, { epoch: undefined, record: 2 }))
       expect(cluster.primary).toBeUndefined()
       expect(cluster.writable).toBe(false)
-      expect(reasons(cluster)[0]).toMatch(/: p \(timeline 1\) can be written to, but r1 knows of a newer primary/)
+      expect(reasons(cluster)[0]).toMatch(/: p \(timeline 1\) accepts writes, but r1 knows of a newer primary/)
       cluster.observe(cluster.node('r1'), answer('replica', 100, 10, { incarnation: 'rebuilt', record: 1 }))
       expect(primaryOf(cluster)).toEqual(['p', T1])
     })
@@ -462,7 +462,7 @@ describe('rule 8: there is one primary', () => {
       expect([cluster.primary, cluster.isContested, cluster.dispute]).toEqual([
         undefined,
         false,
-        expect.stringMatching(/^p \(timeline 1\) and r1 \(timeline 2\) take writes, and no standby follows either/),
+        expect.stringMatching(/^p \(timeline 1\) and r1 \(timeline 2\) accept writes, and no standby follows either/),
       ])
       cluster.observe(cluster.node('r1'), answer('primary', 495, HOUR + 20, { epoch: 2, decided: 1 }))
       expect(primaryOf(cluster)).toEqual(['r1', T2])
@@ -481,7 +481,7 @@ describe('rule 8: there is one primary', () => {
       const back = resumed(undefined, promoted())
       again(back)
       expect(back.primary).toBeUndefined()
-      expect(back.dispute).toEqual(expect.stringMatching(/take writes/))
+      expect(back.dispute).toEqual(expect.stringMatching(/accept writes/))
     })
   })
 
@@ -656,7 +656,7 @@ describe('rule 8: there is one primary', () => {
     cluster.appoint(cluster.node('r1'))
     expect(cluster.primary).toBeUndefined()
     expect(cluster.node('p').usable).toBe(false)
-    expect(cluster.dispute).toMatch(/^r1 was chosen as the primary, and does not take writes/)
+    expect(cluster.dispute).toMatch(/^r1 was chosen as the primary, but does not accept writes/)
     cluster.observe(cluster.node('r1'), answer('primary', 85, 10, { epoch: 2 }))
     expect(primaryOf(cluster)).toEqual(['r1', T2])
   })

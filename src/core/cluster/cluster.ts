@@ -70,7 +70,7 @@ export class Cluster extends ClusterPositions {
   #timelineSince = Number.NEGATIVE_INFINITY
   /** The last primary, also after it has lost that role. */
   #lastPrimary: Node | undefined
-  /** Why none of the servers that take writes is used as the primary. `undefined`: one is used, or none takes writes. */
+  /** Why none of the writable servers is used as the primary. `undefined` if one is used, or none accepts writes. */
   dispute: string | undefined
   /** @internal Called when a request has waited for a connection to the primary, and waits on. `Database` sets this function. */
   onLongWait: (waitedMs: number) => void = () => {}
@@ -103,8 +103,8 @@ export class Cluster extends ClusterPositions {
   }
 
   /**
-   * Takes in a node's answer about its role and position: updates the node, checks that it may serve, chooses the primary,
-   * and notifies the listeners. Ignores the answer if it is older than the last one.
+   * Records a node's reported role and position, checks that the node may serve, chooses the primary, and notifies the
+   * listeners. Ignores an observation that is older than the previous one.
    */
   observe(node: Node, seen: Observation): void {
     const isLate = seen.sentAt < node.observedAt
@@ -211,8 +211,8 @@ export class Cluster extends ClusterPositions {
   }
 
   /**
-   * Records that the node could not be reached. It is not used until it answers again. `asked`: it was asked for its
-   * position, and did not answer. Default false.
+   * Records that the node could not be reached. It is not used until it responds again. `asked`: the failure was an
+   * unanswered position query. Default false.
    */
   lose(node: Node, problem: NodeProblem, asked = false): void {
     if (!this.nodes.includes(node)) return
@@ -224,8 +224,8 @@ export class Cluster extends ClusterPositions {
   }
 
   /**
-   * Records the answers of all nodes after a time in which no node was asked: at the start, or when the process was
-   * idle. `enter` calls {@link observe} and {@link lose}. The primary is chosen after that, when all answers are known.
+   * Records the responses of all nodes after a period without polling, at startup or after the process was idle. `enter`
+   * calls `observe` and `lose`, and the primary is chosen once all responses are known.
    */
   resume(enter: () => void): void {
     this.#succession.resume()
@@ -242,7 +242,7 @@ export class Cluster extends ClusterPositions {
     for (const node of this.nodes) this.changed(node)
   }
 
-  /** Records that an authority or the operator has chosen `node` as the primary. `undefined`: the choice is taken back. */
+  /** Records that an authority or the operator has chosen `node` as the primary. `undefined` withdraws the choice. */
   appoint(node: Node | undefined, isOperators = false): void {
     const { primary, dispute } = this
     this.#succession.appoint(node, isOperators)
@@ -254,8 +254,8 @@ export class Cluster extends ClusterPositions {
   }
 
   /**
-   * Whether {@link resume} is still recording the answers of all nodes. Until then, this process knows only a part of
-   * the cluster's state.
+   * Whether {@link resume} is still recording the responses of all nodes. Until then, this process knows only a part of the
+   * cluster's state.
    */
   get isIncomplete(): boolean {
     return this.#isEntering
@@ -282,9 +282,9 @@ export class Cluster extends ClusterPositions {
   }
 
   /**
-   * Whether to ask `node` for its stored decisions on which server is the primary. They matter in these cases:
+   * Whether to query `node` for its stored decisions about which server is the primary. They matter in these cases:
    *
-   * - Several servers take writes, or none does, or a node knows a newer decision than the primary.
+   * - Several servers accept writes, or none does, or a node knows a newer decision than the primary.
    * - Another process may have given the node's timeline a new number, because another timeline has the same one.
    */
   needsDecisions({ lineage, observedAt, toldAt }: Node): boolean {
@@ -300,8 +300,8 @@ export class Cluster extends ClusterPositions {
   }
 
   /**
-   * A decision on who is the primary, which the chosen server has not stored yet. Processes that start later read it
-   * on that server, and so choose the same primary. `undefined`: there is nothing to store.
+   * A choice of primary that the chosen server has not stored yet. Processes that start later read it on that server, and so
+   * choose the same primary. `undefined`: there is nothing to store.
    */
   get decision(): Decision | undefined {
     const { choice, inUse } = this.#succession
@@ -324,7 +324,7 @@ export class Cluster extends ClusterPositions {
     }
   }
 
-  /** Whether the primary takes writes, as far as is known. */
+  /** Whether the primary accepts writes, as far as is known. */
   get writable(): boolean {
     return this.primary?.usable === true
   }

@@ -68,7 +68,7 @@ function unheldWritesTeller({ board, cluster, clock, pollTimeoutMs, log }: Unhel
     dueAt = Number.POSITIVE_INFINITY
     const { boundMs, by } = other
     log.warn(
-      `this process writes without commit wait, and another one has it (${by}). That one can miss these writes for ${boundMs} ms. If it reads them, add commitWaitMs: ${boundMs} here (the proxy: --commit-wait-ms)`,
+      `this process writes without commit wait, and another one has it (${by}). That process can miss these writes for ${boundMs} ms. If it reads them, add commitWaitMs: ${boundMs} here (the proxy: --commit-wait-ms)`,
     )
   }
   return () => {

@@ -264,12 +264,12 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     return this.cluster.nodes.map(node => this.#byNode.get(node)!)
   }
 
-  /** The minimum number of nodes, with the primary, that have applied a write when its caller is told of the success. */
+  /** The minimum number of servers, including the primary, that have applied a write when it is acknowledged. */
   get acknowledgedBy(): number {
     return this.#membership.acknowledgedBy
   }
 
-  /** The last known state of each node. Asks no server. In an idle process, the state is as old as its `ageMs` says. */
+  /** The last known state of each server, without querying any. In an idle process, `ageMs` shows how old it is. */
   status(): NodeStatus[] {
     const { ageMs } = this.#watch
     const now = this.clock.now() - ageMs
@@ -285,8 +285,8 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   }
 
   /**
-   * Makes an idle process ask its servers again, as the next request would. Settles when `status()` is up to date.
-   * Never rejects.
+   * Makes an idle process query its servers again, as the next request would. Settles when `status()` is up to date. Never
+   * rejects.
    */
   async wake(): Promise<void> {
     await this.#watch.begin()
@@ -312,7 +312,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     return this.#waitingRoom.size
   }
 
-  /** Explains where the next read of a user with this token would go. Asks no server and no token store. */
+  /** Explains where the next read of a user with this token would go. It queries neither the servers nor the token store. */
   explain(token: string | undefined, options: ExplainOptions = {}): Explanation {
     const { cluster, router } = this.executor.context
     return explainNextRead(token, options, {
@@ -346,16 +346,16 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     this.#expiry = new Expiry(stored, applied, this.clock)
   }
 
-  /** Connects this region to others that take writes. To be called before the first request. */
+  /** Connects this region to others that accept writes. To be called before the first request. */
   joinRegions(rows: RegionRows, others: readonly OtherRegion[]): void {
     const warn = (message: string, cause: unknown) => this.warn(message, cause)
     this.#regions = new Regions({ cluster: this.cluster, clock: this.clock, rows, others, warn })
   }
 
   /**
-   * Starts the database: asks every node once, and warns of each that cannot be used. Such a node is used as soon as it
-   * can be. Rejects with {@link ConfigurationError} when a quorum read could miss a write, or when no node can be
-   * used. `patient`: without a usable node, it only warns.
+   * Starts the database: polls every node once, and logs a warning for each unusable one, which is used as soon as it
+   * recovers. Rejects with {@link ConfigurationError} when a quorum read could miss a write, or when no node can be used.
+   * `patient`: without a usable node, it only warns.
    */
   async start(patient = false): Promise<void> {
     this.beginCounting()
@@ -377,19 +377,18 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   }
 
   /**
-   * Adds a server while everything runs. Resolves when the server has been asked once. Rejects with
-   * {@link ConfigurationError}, and changes nothing, when the server cannot join. For example, a quorum read could miss
-   * a write with one node more.
+   * Adds a server at runtime. Resolves when the server has been polled once. Rejects with {@link ConfigurationError}, and
+   * changes nothing, when the server cannot join. For example, a quorum read could miss a write with one node more.
    */
   async addNode(spec: S): Promise<void> {
     await this.wake()
     // After the wait: `close` ends only the connections of nodes that have joined before it.
-    if (this.#closed !== undefined) throw new ConfigurationError('the database is closed; no node can join it')
+    if (this.#closed !== undefined) throw new ConfigurationError('the database is closed; no server can be added')
     await this.#membership.add(spec)
   }
 
   /**
-   * Removes a server while everything runs. No new statement is sent to it, and running ones may finish. Rejects with
+   * Removes a server at runtime. No new statement is sent to it, and running ones may finish. Rejects with
    * {@link ConfigurationError}, and changes nothing, in these cases:
    *
    * - There is no such node.
@@ -416,12 +415,12 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   }
 
   /**
-   * Makes a server the primary because the operator says so, whatever Tidemark has observed. All processes of the
-   * application follow as soon as the server takes writes. Until then, this process sends no writes to any server.
-   * Later failovers are followed as usual.
+   * Chooses the primary manually, overriding Tidemark's own detection. Until that server accepts writes, this process sends
+   * no writes to any server. Other processes follow only if the engine stores the decision (`EngineNode.decide`). Later
+   * failovers are followed as usual.
    *
-   * Without a name, it takes back a choice that has not taken effect yet. If an `authority` (such as Patroni) chooses
-   * the primary, the operator's choice counts in this process only, until it is taken back.
+   * `undefined` withdraws a choice that has not taken effect yet. If an `authority` (such as Patroni) chooses the primary,
+   * the manual choice applies only to this process, until it is withdrawn.
    *
    * Throws {@link ConfigurationError} when there is no such node.
    */
@@ -433,8 +432,9 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   }
 
   /**
-   * Closes the database: stops polling the servers, and closes what the engine has opened. Reads that wait for a
-   * replica go on down their ladders. Writes in commit wait are acknowledged first, after `commitWaitMs`. May be called again.
+   * Closes the database: stops polling the servers, and closes what the engine has opened. Reads that are waiting for a
+   * replica try the rest of their ladders. Writes in commit wait are acknowledged first, after `commitWaitMs`. May be called
+   * again.
    */
   close(): Promise<void> {
     this.#closed ??= this.#shutDown()

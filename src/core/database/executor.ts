@@ -55,7 +55,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
    * that keeps a connection for several statements must register it here, as {@link begin} does.
    */
   readonly inFlight: InFlight<L>
-  /** Holds the answers to commits. `undefined`: commit wait is not configured. */
+  /** Delays the acknowledgement of commits. `undefined`: commit wait is not configured. */
   readonly commitWait: CommitWait | undefined
   /** @internal */
   readonly frequentCommits: FrequentCommits
@@ -129,7 +129,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     return this.context.regions !== undefined
   }
 
-  /** The engine's access to a node of the cluster. */
+  /** The engine's handle for a node of the cluster. */
   targetOf(node: Node): N {
     return this.context.nodes.get(node)!
   }
@@ -325,11 +325,10 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
   }
 
   /**
-   * Waits up to `budgetMs` until the replica behind `lease` has every commit that was acknowledged before this call.
-   * Resolves to whether it has. For a read on a connection that the caller has kept. Rejects only when `signal` aborts.
-   * With a budget of 0, the replica is asked once for its position.
-   * `isRecentEnough`: the read has commit wait, so only the writes that were acknowledged with it count.
-   * `isPinned`: no other server can serve the read, so it also waits for a silent primary.
+   * Waits up to `budgetMs` until the replica behind `lease` has every commit that was acknowledged before this call. Resolves
+   * to whether it has. For a read on a connection that the caller has kept. Rejects only when `signal` aborts. With a budget
+   * of 0, the replica's position is queried once. `isRecentEnough`: the read has commit wait, so only the writes that were
+   * acknowledged with it count. `isPinned`: no other server can serve the read, so it also waits for a silent primary.
    */
   reachesLatest(
     node: Node,
@@ -345,7 +344,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     )
   }
 
-  /** Lets sessions that wait behind a flood go on. Await it before the pools are closed. `undefined`: none waits. */
+  /** Releases the sessions that `floodPerSecond` is throttling. Await it before the pools are closed. `undefined`: none waits. */
   admitAll(): Promise<void> | undefined {
     return this.#admission.admitAll()
   }

@@ -48,7 +48,7 @@ export function explainNextRead(token: string | undefined, options: ExplainOptio
     if (token !== undefined) history = historyOf(token, user, codec)
   } catch (error) {
     if (!(error instanceof TokenRejectedError)) throw error
-    rejected = `The token is rejected (${error.reason}) and counts as none. `
+    rejected = `The token is rejected (${error.reason}) and treated as missing. `
   }
   const explained = explainRead(router, ladder, fenceOf(history, guarantee, cluster))
   const unasked = user === undefined || !hasStore ? '' : " The user's entry in the token store was not checked."

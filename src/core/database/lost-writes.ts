@@ -66,7 +66,7 @@ export class LostWrites {
     this.#count = 0
     this.#quietUntil = this.#clock.now() + PAUSE_MS
     this.#warn(
-      `${count} ${count === 1 ? 'session' : 'sessions'} may have lost writes${this.#where}: their users do not see these writes any more. ` +
+      `${count} ${count === 1 ? 'session' : 'sessions'} may have lost writes${this.#where}: their users no longer see these writes. ` +
         'Keep the disk of the old primary: it may still have them.',
     )
   }

@@ -28,7 +28,7 @@ export class Membership<S extends NodeSpec, N extends EngineNode> {
     this.#context = context
   }
 
-  /** The minimum number of nodes, with the primary, that have applied a write when its caller is told of the success. */
+  /** The minimum number of servers, including the primary, that have applied a write when it is acknowledged. */
   get acknowledgedBy(): number {
     const { cluster, writePolicy } = this.#context
     return writePolicy?.acknowledgedBy(cluster.nodes.length) ?? 1
@@ -39,14 +39,16 @@ export class Membership<S extends NodeSpec, N extends EngineNode> {
     const { nodes } = this.#context.cluster
     const found = nodes.find(({ id }) => id === name)
     if (found === undefined)
-      throw new ConfigurationError(`no node ${describeValue(name)}; the nodes are ${nodes.map(({ id }) => id).join(', ')}`)
+      throw new ConfigurationError(
+        `there is no server ${describeValue(name)}; the servers are ${nodes.map(({ id }) => id).join(', ')}`,
+      )
     return found
   }
 
   async add(spec: S): Promise<void> {
     const { engine, cluster, monitor, byNode, ladder, writePolicy, warn } = this.#context
     if (cluster.nodes.some(({ id }) => id === spec.id))
-      throw new ConfigurationError(`there is a node called "${spec.id}" already`)
+      throw new ConfigurationError(`a server called "${spec.id}" already exists`)
     // Writes that are acknowledged already have this many copies, whatever the policy asks for with one node more.
     const acknowledged = this.acknowledgedBy
     const node = cluster.add(spec)
@@ -101,7 +103,8 @@ export class Membership<S extends NodeSpec, N extends EngineNode> {
     checkQuorums(ladder, writePolicy, { nodes: rest }, Math.max(0, this.acknowledgedBy - 1))
     const { declaredPrimary } = byNode.get(node)!.spec
     await this.#drop(node)
-    if (declaredPrimary) warn(`${name}, which was declared the primary, has left; the roles are discovered anyway`)
+    if (declaredPrimary)
+      warn(`${name}, which was declared the primary, was removed; Tidemark still detects the roles of the other servers`)
   }
 
   async #drop(node: Node): Promise<void> {

@@ -15,7 +15,7 @@ export interface NodeStatus {
   readonly region: string | undefined
   /** Whether the address leads to several servers, as a load balancer's does. Its position is then unknown. */
   readonly balanced: boolean
-  /** The number of the node's history (PostgreSQL: the timeline). Each promotion begins one with a higher number. */
+  /** The node's timeline ID. Each promotion begins a timeline with a higher ID. */
   readonly epoch: number | undefined
   readonly applied: bigint | undefined
   /** How far the server is behind the primary's latest known position: in bytes on PostgreSQL, and in commits on MySQL. */

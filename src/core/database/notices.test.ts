@@ -170,14 +170,14 @@ test('if two servers take writes without evidence for either, one line names bot
     expect.stringMatching(/^warn: r1 is a stray/),
     expect.stringMatching(/^warn: r2 is a stray/),
     expect.stringMatching(
-      /^warn: no server is used as the primary: r1 \(timeline 2\) and r2 \(timeline 3\) take writes, and no standby follows either/,
+      /^warn: no server is used as the primary: r1 \(timeline 2\) and r2 \(timeline 3\) accept writes, and no standby follows either/,
     ),
   ])
 })
 
 const lost = Position.at(T1, 50n)
 const LOST = (who: string) =>
-  `warn: ${who} may have lost writes in the failover to p: their users do not see these writes any more. ` +
+  `warn: ${who} may have lost writes in the failover to p: their users no longer see these writes. ` +
   'Keep the disk of the old primary: it may still have them.'
 
 test('three hundred sessions that have lost a write cause one line, and later ones one line an hour', async () => {

@@ -17,7 +17,7 @@ import { Primaries } from './primaries.js'
 import { tellProblems } from './start-checks.js'
 
 const CLOCKS_DIFFER =
-  "tokens seem to come from the future: the clocks of the application's hosts differ by more than a minute. Synchronize them with NTP"
+  "tokens seem to come from the future, so the clocks of the application's hosts differ by more than a minute. Synchronize them with NTP"
 /** The pause between two log lines about clocks. Milliseconds. */
 const CLOCKS_PAUSE_MS = 3_600_000
 

@@ -140,7 +140,9 @@ export class Outages {
     if (!isUnfit(server, maxLagMs)) return void unfit.update(0, now)
     const where = server.role === 'primary' ? 'a primary' : `a server that is more than ${maxLagMs / 1_000} s behind`
     if (!unfit.raised)
-      this.#log.warn(`${node.id} has led to ${where}: Tidemark reconnects to find a better one. Check the balancer's servers.`)
+      this.#log.warn(
+        `${node.id} has led to ${where}: Tidemark reconnects to find a better one. Check the servers behind the load balancer.`,
+      )
     unfit.set(true)
   }
 

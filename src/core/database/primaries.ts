@@ -35,7 +35,7 @@ export class Primaries {
       this.#formerSystems.add(this.#system)
       if (this.#formerSystems.has(system))
         this.#warn(
-          `the former system (${system}) is back, and is used from now on. It lacks the writes that ${this.#system} has taken`,
+          `the former system (${system}) is back, and is used from now on. It lacks the writes that ${this.#system} has accepted`,
         )
       else if (this.#system !== undefined)
         this.#warn(`${primary.id} leads to a new system (${system}, after ${this.#system}), which is used from now on`)

@@ -28,7 +28,7 @@ interface TellOptions {
   readonly isRemoteRegion: boolean
 }
 
-/** Warns of each problem with the nodes. Throws {@link ConfigurationError} when no node can be used, unless `patient`. */
+/** Warns of each problem with the nodes. Throws {@link ConfigurationError} when no server can be used, unless `patient`. */
 export function tellProblems(cluster: Cluster, warn: (message: string) => void, { patient, isRemoteRegion }: TellOptions): void {
   const { dispute, nodes, primary } = cluster
   // One line has said that the primary serves everything.
@@ -37,7 +37,7 @@ export function tellProblems(cluster: Cluster, warn: (message: string) => void, 
   const reasons = unusable.map(node => `${node.id}: ${node.problem?.reason}`)
   // In a dispute the servers work, and the operator has to choose one of them. That is no reason to fail.
   if (unusable.length === nodes.length && !patient && dispute === undefined) {
-    throw new ConfigurationError(`no node can be used. ${reasons.join('; ')}`, { cause: unusable[0]?.problem?.cause })
+    throw new ConfigurationError(`no server can be used. ${reasons.join('; ')}`, { cause: unusable[0]?.problem?.cause })
   }
   if (dispute !== undefined) warn(`no server is used as the primary: ${dispute}`)
   for (const reason of reasons) {

@@ -9,7 +9,7 @@ export const PRIMARY_REASONS = Object.freeze({
   'replica-stuck': 'every replica is far behind, and the primary had spare capacity',
   'replica-promoted': 'the balanced address of the replicas leads to the primary',
   'may-write': 'the request may write back what it reads',
-  'no-token': 'its client has credentials or a user, and has brought no token, or its token cookie has expired',
+  'no-token': 'its client has credentials or a user, and sent no token, or its token cookie has expired',
   'outlives-request': 'it runs in a WebSocket, in an event stream or after the response, so it must see every commit',
   'late-writes': 'a WebSocket, a stream or a burst of its client may still write, so it must see every commit',
   transaction: 'its transaction may write, or is pinned to the primary. With deferBegin, its first reads may use a replica',

@@ -39,9 +39,9 @@ export interface NodeSpec extends NodeConfig {
 }
 
 /**
- * A lease: one connection to a server, while one caller uses it. When the connection was opened, the engine asked the
- * server for its identity and position, and passed the answer to `cluster.observe`. Only then may statements use the
- * connection: a remembered position holds only within one incarnation.
+ * A connection to a server, checked out by one caller. After opening a connection, the engine must query the server's
+ * identity and position and pass the result to `cluster.observe`. Only then may statements use the connection, because a
+ * remembered position is valid only within one incarnation.
  */
 export interface Lease {
   /** Identifies one uninterrupted run of the connection's server. A restart or a rebuild begins another one. */
@@ -52,7 +52,7 @@ export interface Lease {
   release(discard?: boolean): void
 }
 
-/** A primary's answer to the position query of the guarantee `latest`. */
+/** A primary's response to the position query of a `latest` read. */
 export interface LatestAnswer {
   /** Its position must include every commit that the server has acknowledged, also one that is not on disk yet. */
   readonly seen: Observation
@@ -61,7 +61,7 @@ export interface LatestAnswer {
    * incarnation must prove that no commit was acknowledged between them. Default: not known.
    */
   readonly ended?: string | undefined
-  /** The connection that has answered. An engine with `entries` must tell it. */
+  /** The connection that responded. An engine with `entries` must set it. */
   readonly connection?: object | undefined
 }
 
@@ -74,16 +74,16 @@ export interface LogRequest {
    * transaction that may have logged something before `from`, and may commit after it.
    */
   readonly isFirst: boolean
-  /** The answer that the primary has just given. */
+  /** The primary's latest response. */
   readonly answer: LatestAnswer
 }
 
-/** A part of the log, and the server that has told it. */
+/** A part of the log, and the state of the server that returned it. */
 export interface LogAnswer extends LogPart {
   readonly seen: Observation
 }
 
-/** The engine's access to one server: its connections for statements, and one for position queries. */
+/** The engine's handle for one server: its connections for statements, and one for position queries. */
 export interface EngineNode<L extends Lease = Lease> {
   readonly spec: NodeSpec
   readonly node: Node
@@ -93,21 +93,21 @@ export interface EngineNode<L extends Lease = Lease> {
    */
   take(quick?: QuickKind): L | undefined
   /**
-   * Waits for a connection. A new connection is checked first: see {@link Lease}. Rejects within the engine's own time
-   * limit, or with the signal's reason when the signal aborts. `caller`: the user or the address that wants to write.
-   * While all connections are in use, callers should take turns. `quick` is deprecated, and never given.
+   * Waits for a connection. A new connection is checked first: see {@link Lease}. Rejects within the engine's own time limit,
+   * or with the signal's reason when the signal aborts. `caller`: the user or the address that wants to write. While all
+   * connections are in use, they should be shared fairly among callers. `quick` is deprecated, and never given.
    *
    * An aborted request must leave the pool's queue. `leftMs`: the rest of the user's time limit, if the read has waited before.
    */
   acquired(quick?: QuickKind, signal?: AbortSignal, caller?: Caller, leftMs?: number): Promise<L>
   /**
-   * Asks the server for its role and position, on a connection that only serves position queries. Settles within
+   * Queries the server's role and position, on a connection that is reserved for position queries. Settles within
    * `timeoutMs`. If it rejects, the server counts as unreachable.
    */
   probe(timeoutMs: number): Promise<Observation>
   /**
-   * Asks the primary what a read with the guarantee `latest` must see. It is called for one query at a time, and must
-   * not wait behind the application's statements. Settles within `timeoutMs`. Without this method, `probe` is used.
+   * Queries the primary for the position that a `latest` read must see. It is called for one query at a time, and must not
+   * wait behind the application's statements. Settles within `timeoutMs`. Without this method, `probe` is used.
    */
   latest?(timeoutMs: number): Promise<LatestAnswer>
   /**
@@ -115,30 +115,30 @@ export interface EngineNode<L extends Lease = Lease> {
    * for one flush at a time, and settles within `timeoutMs`. Not needed if replicas get every position without it.
    */
   flush?(offset: bigint, timeoutMs: number): Promise<boolean>
-  /** Whether earlier answers show that `offset` needs no {@link flush}. Default false. */
+  /** Whether earlier responses show that `offset` needs no {@link flush}. Default false. */
   isFlushed?(offset: bigint): boolean
   /** Closes the connection that `probe` keeps open, because the process is idle. Without this method, it stays open. */
   rest?(): void
   /**
    * An idle process has begun to poll again. The engine may open the connections that the first request will need. It should
-   * not pass their answers to the cluster before `polled` resolves. Without this method, they are opened on demand.
+   * not pass their observations to the cluster before `polled` resolves. Without this method, they are opened on demand.
    */
   wake?(polled: Promise<void>): void
   /**
-   * Makes the next `probe` open a new connection, because the node's address may lead to another server by now.
-   * Without this method, `probe` may go on with its old connection.
+   * Makes the next `probe` open a new connection, because the node's address may lead to another server by now. Without this
+   * method, `probe` may keep using its old connection.
    */
   renewProbe?(): void
-  /** Asks the server behind `lease` for its position, on that connection, after all earlier statements there. */
+  /** Queries the server's position on the connection `lease`, after all earlier statements on it. */
   locate(lease: L): Promise<Observation>
   /**
    * Stores on a server the decision that it is the primary. The server must replicate the decision like other data.
    * From then on, it must report the decision's number as `Observation.decided`. If the decision has an `epoch`, that
    * becomes the number of the server's timeline, on all nodes.
    *
-   * Resolves to whether the server has accepted the decision. Rejects when the server does not answer within
-   * `timeoutMs`; it may then be asked again. Without this method, a process that has not seen the failover chooses
-   * the primary by its own observations.
+   * Resolves to whether the server has accepted the decision. Rejects if the server does not respond within `timeoutMs`, in
+   * which case the call may be retried. Without this method, a process that has not seen the failover chooses the primary by
+   * its own observations.
    */
   decide?(decision: Omit<Decision, 'node'>, timeoutMs: number): Promise<boolean>
   /**
@@ -177,7 +177,7 @@ export interface WaitSetting {
 export interface Engine<S extends NodeSpec = NodeSpec, N extends EngineNode = EngineNode> {
   /** The system that chooses the primary, such as Patroni. Default: none, so Tidemark chooses the primary. */
   readonly authority?: Authority | undefined
-  /** Creates the access to one node, and opens no connection yet. The node is `cluster.node(spec.id)`. */
+  /** Creates the engine's handle for one node, without opening a connection. The node is `cluster.node(spec.id)`. */
   connect(spec: S, cluster: Cluster): N
   /** Why another node may run a *read* that failed with this error. `undefined`: the caller gets the error. */
   rerouteReasonOf(error: unknown, onReplica: boolean): RerouteReason | undefined
@@ -187,9 +187,9 @@ export interface Engine<S extends NodeSpec = NodeSpec, N extends EngineNode = En
   isLoginRefused?(error: unknown): boolean
   /**
    * Reads a node's timeline history: its record of failovers. For each timeline with an ID below `epoch`, the record says how
-   * much of it the present one includes. So Tidemark can tell which writes are lost. Resolves to `undefined` when the record
-   * cannot be read within `timeoutMs`. Never rejects. Without this method, a promotion that this process did not see itself
-   * counts as a possible loss.
+   * much of it the present one includes. Tidemark uses it to determine which writes are lost. Resolves to `undefined` when
+   * the record cannot be read within `timeoutMs`. Never rejects. Without this method, a promotion that this process did not
+   * see itself counts as a possible loss.
    */
   history?(node: N, epoch: number, timeoutMs: number): Promise<readonly OlderEpoch[] | undefined>
   /**

@@ -2,6 +2,7 @@
 
 import type { Cluster } from '../cluster/cluster.js'
 import type { Verdict } from '../position/failover-verdict.js'
+import { readablePosition, readableTimeline } from '../position/readable-position.js'
 import { TidemarkError } from '../support/errors.js'
 
 /**
@@ -25,10 +26,9 @@ export class LostWriteError extends TidemarkError {
   /** The present timeline includes the write's own timeline at least up to this offset. `undefined`: not known. */
   readonly includedUpTo: bigint | undefined
   constructor(verdict: Verdict, position: string, lineage: string | undefined, includedUpTo: bigint | undefined) {
-    super(
-      'TIDEMARK_LOST_WRITE',
-      `a write of this session at ${position} ${MEANING[verdict]}${lineage === undefined ? '' : ` (the cluster now writes ${lineage})`}`,
-    )
+    const timeline = lineage === undefined ? undefined : readableTimeline(lineage)
+    const current = timeline === undefined ? '' : `. The primary is on ${timeline}`
+    super('TIDEMARK_LOST_WRITE', `a write of this session at ${readablePosition(position)} ${MEANING[verdict]}${current}`)
     this.verdict = verdict
     this.position = position
     this.lineage = lineage
@@ -49,8 +49,8 @@ const MEANING: Readonly<Record<Verdict, string>> = {
 export class NoPrimaryError extends TidemarkError {
   declare readonly code: 'TIDEMARK_NO_PRIMARY'
   constructor({ nodes, dispute, isRenumbering }: Pick<Cluster, 'nodes' | 'dispute'> & { readonly isRenumbering?: boolean }) {
-    const said = nodes.map(node => `${node.id}: ${node.problem?.reason ?? node.role ?? 'not heard of yet'}`).join('; ')
-    const advice = isRenumbering ? 'Try again in a moment.' : adviceWithoutPrimary(nodes)
+    const said = nodes.map(node => `${node.id}: ${node.problem?.reason ?? node.role ?? 'has not responded yet'}`).join('; ')
+    const advice = isRenumbering ? 'Retry in a moment.' : adviceWithoutPrimary(nodes)
     let message = `no primary is known, so there is nowhere to write. ${said}. ${advice}`
     if (dispute !== undefined) message = `no server is used as the primary, so there is nowhere to write. ${dispute}`
     super('TIDEMARK_NO_PRIMARY', message)

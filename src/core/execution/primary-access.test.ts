@@ -29,5 +29,5 @@ test('if the server does not store the number, the wait ends, and nobody is told
   const { clock, access } = whileRenumbering()
   const failure = access.acquire().catch(error => error.message)
   await clock.advance(3_000)
-  expect(await failure).toMatch(/r2: was promoted, and is about to be used\. Try again in a moment\.$/)
+  expect(await failure).toMatch(/r2: was promoted, and is about to be used\. Retry in a moment\.$/)
 })

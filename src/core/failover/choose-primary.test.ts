@@ -109,8 +109,8 @@ test.for<[string, string, Server[], Process?]>([
 
 test.for<[string, Server[]]>([
   ['which cannot be reached', [decided(OLD), { ...NEW, unanswered: 1 }, OF_NEW]],
-  ['b (timeline 2). That server answers, but a newer stored decision names a', [decided(OLD), NEW, OF_NEW]],
-  ['b (timeline 2). That server answers, but no standby is known to follow it', [OLD, NEW, { ...OF_OLD, record: 2 }]],
+  ['b (timeline 2). That server responds, but a newer stored decision names a', [decided(OLD), NEW, OF_NEW]],
+  ['b (timeline 2). That server responds, but no standby is known to follow it', [OLD, NEW, { ...OF_OLD, record: 2 }]],
 ])('a refusal names the newer primary: %s', ([reason, servers]) => {
   const choice = choosePrimary(evidenceOf(servers, STARTS))
   expect('refusal' in choice && whyNoPrimary(choice.refusal)).toContain(`c knows of a newer primary, ${reason}`)

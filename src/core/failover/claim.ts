@@ -71,7 +71,7 @@ export interface Claim {
    * there is no decision, 0.
    */
   decided: number
-  /** The number of the newest decision on who is the primary, as this server itself has stored it. */
+  /** The number of the newest decision about which server is the primary, as this server itself has stored it. */
   stored: number
 }
 

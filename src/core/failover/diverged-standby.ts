@@ -13,6 +13,7 @@
 import type { Node, NodeProblem } from '../node/node.js'
 import type { Verdict } from '../position/failover-verdict.js'
 import { isLater } from '../position/lineage.js'
+import { readableTimeline } from '../position/readable-position.js'
 
 /** A standby that can follow the new primary does so within this time after a failover. Milliseconds. */
 export const GRACE_MS = 30_000
@@ -45,7 +46,8 @@ export function divergedStandbyProblem(
   const verdict = present.verdict(node.lineage!, node.applied!)
   if (verdict === 'preserved' || (verdict === 'unknown' && now - since < GRACE_MS)) return undefined
   const certainty = verdict === 'unknown' ? 'seems to have' : 'has'
+  const [own, primarys] = [node.lineage!, lineage!].map(name => readableTimeline(name) ?? name)
   return {
-    reason: `stays on an old timeline (${node.lineage}), and ${certainty} changes that the primary's timeline (${lineage}) does not include: it has diverged, and cannot follow the primary. Rebuild it as a standby.`,
+    reason: `stays on an old timeline (${own}), and ${certainty} changes that are missing from the primary (${primarys}): it has diverged, and cannot follow the primary. Rebuild it as a standby.`,
   }
 }

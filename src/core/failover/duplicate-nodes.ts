@@ -20,5 +20,5 @@ export function resolveDuplicates(node: Node, nodes: readonly Node[], preferred:
 }
 
 export function duplicateProblemOf({ twinOf }: Node): NodeProblem | undefined {
-  return twinOf && { reason: `leads to the same server as ${twinOf.id}, and is not used while that lasts` }
+  return twinOf && { reason: `leads to the same server as ${twinOf.id}, and is not used as long as it does` }
 }

@@ -57,7 +57,7 @@ export class RivalTimelines {
       return undefined
     if (own.stored <= rival.stored && (!this.#isWriting || this.#earlier.includes(node.incarnation))) return undefined
     return {
-      reason: `may follow ${rival.node.id}, whose timeline has the same number (${own.epoch}) as the primary's. If this lasts, rebuild it as a standby of the primary.`,
+      reason: `may follow ${rival.node.id}, whose timeline has the same number (${own.epoch}) as the primary's. If this persists, rebuild it as a standby of the primary.`,
     }
   }
 }

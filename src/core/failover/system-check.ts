@@ -114,7 +114,7 @@ export class SystemCheck {
     const awaited = this.#awaitedPrimary(node, seen)
     if (awaited !== undefined) {
       return {
-        reason: `takes writes and was never promoted, so it cannot replace the configured primary ${awaited.id}, which has not answered yet. If it is the primary, configure it as the primary`,
+        reason: `accepts writes but was never promoted, so it cannot replace the configured primary ${awaited.id}, which has not responded yet. If it is the primary, configure it as the primary`,
       }
     }
     const { system } = seen

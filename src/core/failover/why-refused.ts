@@ -18,8 +18,8 @@ export function whyNoPrimary(refusal: NoPrimaryReason): string {
     case 'not-ready': {
       const { id, reachable, role, problem } = refusal.node
       if (reachable && role === 'primary' && problem !== undefined)
-        return `${id} was chosen as the primary, and cannot be used, so nothing is written anywhere: it ${problem.reason}`
-      return `${id} was chosen as the primary, and ${reachable ? 'does not take writes' : 'cannot be reached'}: until it takes writes, nothing is written anywhere. Promote or start it, or choose another one.`
+        return `${id} was chosen as the primary, but cannot be used, so all writes fail: it ${problem.reason}`
+      return `${id} was chosen as the primary, but ${reachable ? 'does not accept writes' : 'cannot be reached'}, so all writes fail. Promote or start it, or choose another server.`
     }
     case 'unreachable':
       return `${refusal.node.id} is the primary, and cannot be reached. Start it, or ${howToChoose(refusal.node)}`
@@ -27,17 +27,17 @@ export function whyNoPrimary(refusal: NoPrimaryReason): string {
       return `${refusal.node.id} has restarted, and another server was promoted. Tidemark is checking which of the two is the primary`
     case 'outdated': {
       const { writers, witness, newer } = refusal
-      const known = `${namesOf(writers)} can be written to, but ${witness.id} knows of a newer primary`
+      const known = `${namesOf(writers)} ${writers.length === 1 ? 'accepts' : 'accept'} writes, but ${witness.id} knows of a newer primary`
       if (newer === undefined)
-        return `${known}, which cannot be reached: what is written now would be lost. Start that one, or ${howToChoose(witness)}`
+        return `${known}, which cannot be reached. New writes would be lost. Start the newer primary, or ${howToChoose(witness)}`
       const { node, decided } = writers[0]!
       const against = decided > newer.decided ? `a newer stored decision names ${node.id}` : 'no standby is known to follow it'
-      return `${known}, ${namesOf([newer])}. That server answers, but ${against}, so neither is used (split brain). To choose one, ${howToChoose(witness)}`
+      return `${known}, ${namesOf([newer])}. That server responds, but ${against}, so neither is used (split brain). To choose one, ${howToChoose(witness)}`
     }
     case 'split-brain': {
       const { node } = refusal.writers[0]!
       const repoint = node.executed ? '' : 'point the standbys at the right one, '
-      return `${namesOf(refusal.writers)} take writes, and ${FOLLOWED[refusal.followed]}: Tidemark cannot determine which is the primary, so none is used (split brain). Stop the wrong one, ${repoint}or ${howToChoose(node)}`
+      return `${namesOf(refusal.writers)} accept writes, and ${FOLLOWED[refusal.followed]}: Tidemark cannot determine which is the primary, so none is used (split brain). Stop the wrong one, ${repoint}or ${howToChoose(node)}`
     }
   }
 }
@@ -48,22 +48,22 @@ export function whyRefused({ node, epoch, isStray }: Claim, choice: Choice, { in
   const next = choice.action === 'renumber' ? choice.claim.node : undefined
   if (next === node) return 'was promoted, and is about to be used'
   const chosen = appointed?.node ?? next
-  if (chosen !== undefined) return `takes writes, and ${chosen.id} was chosen as the primary. It receives no queries.`
-  if (inUse === undefined) return 'takes writes, but it is not known yet whether it is the primary'
+  if (chosen !== undefined) return `accepts writes, but ${chosen.id} was chosen as the primary. It receives no queries.`
+  if (inUse === undefined) return 'accepts writes, but Tidemark does not know yet whether it is the primary'
   if (node.executed !== undefined && (isStray || epoch <= inUse.epoch)) {
-    const what = isStray ? 'is a stray: it was promoted while' : 'takes writes, as an old primary would, although'
-    return `${what} ${inUse.node.id} is the primary (split brain), and receives no queries. Make it a read-only replica. If it is to be the primary, point the replicas at it.`
+    const what = isStray ? 'is a stray: it was promoted while' : 'accepts writes, as an old primary would, although'
+    return `${what} ${inUse.node.id} is the primary (split brain), and receives no queries. Make it a read-only replica. If it should be the primary, point the replicas at it.`
   }
   if (epoch < inUse.epoch && node === inUse.node)
-    return `is an old primary: it writes timeline ${epoch}, and its address led to timeline ${inUse.epoch} before. Check the address. If it is to be the primary, ${howToChoose(node)}`
+    return `is an old primary: it is on timeline ${epoch}, but its address led to timeline ${inUse.epoch} before. Check the address. If it should be the primary, ${howToChoose(node)}`
   if (epoch < inUse.epoch || (epoch === inUse.epoch && !isStray && !isLive(inUse)))
-    return `is an old primary: it writes timeline ${epoch}, and ${inUse.node.id} was promoted to timeline ${inUse.epoch}. Rejoin it as a standby before using it.`
+    return `is an old primary: it is on timeline ${epoch}, and ${inUse.node.id} was promoted to timeline ${inUse.epoch}. Rejoin it as a standby before using it.`
   if (!isStray && epoch === inUse.epoch)
-    return `is one of two primaries (split brain): it takes writes on the same timeline as ${inUse.node.id}, like a copy that follows no server, and receives no queries. Rebuild it as a standby.`
+    return `is one of two primaries (split brain): it accepts writes on the same timeline as ${inUse.node.id}, like a copy that follows no server, and receives no queries. Rebuild it as a standby.`
   if (!isStray) return `was promoted, and Tidemark is checking whether ${inUse.node.id} is still the primary`
   return (
     `is a stray: it was promoted (timeline ${epoch}) while the primary ${inUse.node.id} kept running (split brain), and receives no queries. Rebuild it as a standby. ` +
-    `If it is to be the primary, run: npx --no tidemark use-primary NAME URL…`
+    `If it should be the primary, run: npx --no tidemark use-primary NAME URL…`
   )
 }
 

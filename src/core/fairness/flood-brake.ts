@@ -110,7 +110,7 @@ export class FloodBrake {
     const who = caller.startsWith('user ') ? 'one user' : JSON.stringify(caller.slice(0, 60))
     const unanswered = this.#queue.waitingOf(caller) + this.#queue.takenBy(caller)
     this.#options.warn(
-      `${who} keeps ${unanswered} requests waiting, and is slowed down in favour of other users. If the load is wanted, raise floodPerSecond (now ${this.#options.floodPerSecond})`,
+      `${who} keeps ${unanswered} requests waiting, and is throttled to protect other users. If this load is expected, raise floodPerSecond (now ${this.#options.floodPerSecond})`,
     )
   }
 }

@@ -72,7 +72,9 @@ export class ReplicaGtids {
     const all = [...this.#extra]
     const named = all.slice(0, 3).map(([uuid, { kept }]) => `${uuid} after number ${kept}`)
     const has = all.every(([, { isGuess }]) => isGuess) ? 'may have' : 'has'
-    const then = this.hasReused ? ' Their numbers are used again, so give it a new server id, or restart this process then.' : ''
+    const then = this.hasReused
+      ? ' Their GTIDs will be reused, so give it a new server ID, or restart this process afterwards.'
+      : ''
     return `has diverged: it ${has} transactions that the primary lacks (${named.join(', ')}). Rebuild it as a replica.${then}`
   }
 

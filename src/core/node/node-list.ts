@@ -6,7 +6,7 @@ import { Node, type NodeConfig, type NodeProblem } from './node.js'
 export type Unsubscribe = () => void
 
 export class NodeList {
-  /** The cluster's name in events. It tells the clusters of one process apart. */
+  /** The cluster's name in events, which distinguishes the clusters of one process. */
   readonly name: string
   readonly #nodes: Node[]
   readonly #listeners = new Set<(node: Node) => void>()
@@ -23,11 +23,12 @@ export class NodeList {
 
   node(id: string): Node {
     const found = this.#nodes.find(node => node.id === id)
-    if (found === undefined) throw new RangeError(`no node "${id}"; the nodes are ${this.#nodes.map(n => n.id).join(', ')}`)
+    if (found === undefined)
+      throw new RangeError(`there is no server "${id}"; the servers are ${this.#nodes.map(n => n.id).join(', ')}`)
     return found
   }
 
-  /** Adds a node to the cluster. It belongs to the cluster at once, and is used as soon as it has answered. */
+  /** Adds a node to the cluster. It is a member immediately, and is used as soon as it has responded. */
   add(config: NodeConfig): Node {
     const node = new Node(config)
     this.#nodes.push(node)
@@ -39,7 +40,7 @@ export class NodeList {
     if (at >= 0) this.#nodes.splice(at, 1)
   }
 
-  /** Calls `listener` after every change of a node's position, role or health. Returns a function that ends this. */
+  /** Calls `listener` after every change of a node's position, role or health. Returns a function that unsubscribes. */
   onChange(listener: (node: Node) => void): Unsubscribe {
     this.#listeners.add(listener)
     return () => this.#listeners.delete(listener)

@@ -33,11 +33,11 @@ export interface NodeConfig {
   /** Relative share of reads among nodes that are otherwise equal. Greater than 0. Default 1. */
   readonly weight?: number | undefined
   /**
-   * Whether the node's address leads to several servers in turn (a load balancer, a reader endpoint). Then the answer
-   * of one server proves nothing about the next. Default false.
+   * Whether the node's address leads to several servers in turn (a load balancer, a reader endpoint). One server's position
+   * then proves nothing about the next. Default false.
    */
   readonly balanced?: boolean | undefined
-  /** Whether the node is configured as the primary. Then its first answer says which system the cluster is. Default false. */
+  /** Whether the node is configured as the primary. Its first response then identifies the cluster. Default false. */
   readonly definesCluster?: boolean | undefined
 }
 
@@ -66,23 +66,23 @@ export class Node {
   readonly definesCluster: boolean
 
   role: Role | undefined
-  /** Whether the node answered the last position query. */
+  /** Whether the node responded to the last position query. */
   reachable = false
   /** How many position queries the node has left unanswered in a row. An answer from another database system counts as none. */
   unanswered = 0
   /** Whether the node may serve: it has answered the last poll, belongs to the cluster, and is no outdated primary. */
   usable = false
-  problem: NodeProblem | undefined = { reason: 'not heard of yet' }
+  problem: NodeProblem | undefined = { reason: 'has not responded yet' }
   /** The server's reason, if it refuses the position queries. */
   refusal: string | undefined
-  /** A line for the operator: the node is used, but something of Tidemark's own fails there. An engine may set it. */
+  /** A log message for a node that is used although one of Tidemark's own features fails on it. An engine may set it. */
   limitation: string | undefined
   readonly views: NodeViews = {}
   /** @internal */
   readonly servers: KnownServers
   /** @internal */
   readonly readTimes = new ReadTimes()
-  /** Names one unbroken run of the server. A restart or a rebuild begins a new incarnation. */
+  /** Identifies one uninterrupted run of the server. A restart or a rebuild begins a new incarnation. */
   incarnation: string | undefined
   /** Set if this node is a duplicate: the node through which the same server is used. No server may count twice. */
   twinOf: Node | undefined
@@ -96,7 +96,7 @@ export class Node {
   applied: bigint | undefined
   /** @internal The LSN in the node's last answer, even if that answer named no timeline. It proves nothing by itself. */
   reported: bigint | undefined
-  /** The node's GTID set, by its last answer. `undefined`: the server has no GTIDs. */
+  /** The node's last reported GTID set. `undefined`: the server has no GTIDs. */
   executed: Executed | undefined
   /** The source UUID (*origin*) in `executed` that each lineage names. `undefined`: the node's GTID set proves nothing now. */
   origins: ReadonlyMap<string, string> | undefined
@@ -104,21 +104,21 @@ export class Node {
   pointedAt = Number.NEGATIVE_INFINITY
   /** The newest timeline ID that the node is known to have followed, or to have a record of. */
   record: number | undefined
-  /** The number of the newest decision on who is the primary, as stored in this node's data (see `succession.ts`). 0: none. */
-  decided = 0
-  /** When the node was asked for `decided`. */
-  toldAt = Number.NEGATIVE_INFINITY
   /**
-   * When this process last asked the node for its position, counting only answered position queries. On the monotonic clock of
-   * this process.
+   * The number of the newest decision about which server is the primary, as stored in this node's data (see `succession.ts`).
+   * 0: none.
    */
+  decided = 0
+  /** When `decided` was queried. */
+  toldAt = Number.NEGATIVE_INFINITY
+  /** When this process sent the last position query that the node responded to, on this process's monotonic clock. */
   observedAt = Number.NEGATIVE_INFINITY
-  /** As `observedAt`, counting only answers with a position. */
+  /** As `observedAt`, counting only responses with a position. */
   locatedAt = Number.NEGATIVE_INFINITY
-  /** When the node was last seen to have applied more than before. This is the time when it was asked. */
+  /** When the node was last seen to have applied more than before. This is when the query was sent. */
   advancedAt = Number.NEGATIVE_INFINITY
 
-  /** The recent replication delay: about how long a write takes until it is visible on this node. */
+  /** The recent replication lag: about how long a write takes until it is visible on this node. */
   lagMs = 0
   /**
    * How much of the log the node replays per millisecond while it is behind, in bytes or the engine's units.
@@ -143,8 +143,8 @@ export class Node {
   /** @internal How many more requests would get a connection without a wait for a release. An engine may set this function. */
   freeConnections: () => number | undefined = () => undefined
   /**
-   * Whether the primary has just served a read only because this replica was not known to have the user's write. The
-   * monitor then asks the replica soon, so that the user's next reads spare the primary.
+   * Whether the primary has just served a read only because this replica was not known to have the user's write. The monitor
+   * then polls the replica soon, so that the user's next reads can use it.
    */
   isMissed = false
   /**
@@ -163,8 +163,8 @@ export class Node {
   }
 
   /**
-   * Records the position from the node's newest answer. `undefined`: the answer contains no position. `isSameIncarnation`:
-   * the node has neither restarted nor changed its role since its previous answer.
+   * Records the position from the node's latest response, or `undefined` if it contained none. `isSameIncarnation`: the node
+   * has neither restarted nor changed its role since its previous response.
    */
   notePosition(lineage: string | undefined, applied: bigint | undefined, isSameIncarnation: boolean): void {
     this.reported = applied

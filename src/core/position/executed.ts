@@ -37,7 +37,7 @@ export function originPart(lineage: string): string {
   return lineage.slice(0, ORIGIN_CHARACTERS)
 }
 
-/** The lineage that a server writes, by its answer: the value of `Lease.writes`. `undefined` on a replica. */
+/** The timeline that a server writes, according to its observation: the value of `Lease.writes`. `undefined` on a replica. */
 export function writesOf({ role, system, epoch, executed, incarnation }: Observation): string | undefined {
   if (role !== 'primary') return undefined
   if (executed !== undefined) return lineageIn(executed.own[0]!, incarnation)

@@ -322,7 +322,7 @@ test('options that cannot work', () => {
   for (const maxDriftMs of [0, 1, -1, Number.NaN]) expect(create({ maxDriftMs })).toThrow(ConfigurationError)
   expect(create({ reserveMs: 500 })).toThrow('reserveMs must be less')
   expect(create({ reserveMs: 0 })).toThrow(ConfigurationError)
-  for (const bound of [-1n, MAX_OFFSET]) expect(create({ bound })).toThrow('is not one of a stamp')
+  for (const bound of [-1n, MAX_OFFSET]) expect(create({ bound })).toThrow('is not a valid stamp')
   const hlc = create({})()
   for (const stamp of [-1n, 2n ** 64n]) expect(() => hlc.receive(stamp)).toThrow(RangeError)
   expect(() => hlc.receive(MAX_OFFSET)).toThrow(ClockDriftError)

@@ -33,22 +33,22 @@ export interface HlcOptions {
   /** Its `wallNow` is the physical clock. */
   readonly clock: Clock
   /**
-   * Stores the bound so that it survives the process, and only then returns; synchronous, since a stamp must not be out before
-   * its bound is stored, and writing is not to become a wait at every event. Called about once in `reserveMs` while there are
-   * events. When it throws, so does the event, and no stamp is given out.
+   * Stores the bound durably. It is synchronous, because no stamp may be issued before its bound is stored, and events should
+   * not each have to await a promise. Called about once per `reserveMs` while there are events. If it throws, so does the
+   * event, and no stamp is issued.
    */
   readonly persist: (bound: bigint) => void
-  /** What was stored last; without it this is taken for the first life ever. */
+  /** The bound that `persist` stored last. Omit it only on the very first start. */
   readonly bound?: bigint | undefined
   /**
-   * A stamp that is further ahead of the local wall clock is refused. Default 500. Hosts that keep their time by NTP agree within
-   * some tens of milliseconds, also between continents, so 500 ms is a clock that is broken rather than slow; and it is as long
-   * as one wrong clock can make the others' stamps run ahead. CockroachDB has the same default for the same reason.
+   * A stamp that is further ahead of the local wall clock is refused. Default 500. Hosts that use NTP agree within tens of
+   * milliseconds, even between continents, so a difference of 500 ms indicates a broken clock. The limit also bounds how far
+   * one wrong clock can push the stamps of the others ahead. CockroachDB has the same default for the same reason.
    */
   readonly maxDriftMs?: number | undefined
   /**
-   * How far ahead the bound is stored. A next life that begins at once has stamps ahead of its wall clock by this, so it must be
-   * less than `maxDriftMs`, or others refuse them. Default: half of `maxDriftMs`.
+   * How far ahead the bound is stored. After an immediate restart, stamps are this far ahead of the wall clock, so it must be
+   * less than `maxDriftMs` for other hosts to accept them. Default: half of `maxDriftMs`.
    */
   readonly reserveMs?: number | undefined
 }
@@ -70,7 +70,7 @@ export class ClockDriftError extends TidemarkError {
   constructor(stamp: bigint, aheadMs: number, maxDriftMs: number) {
     super(
       'TIDEMARK_CLOCK_DRIFT',
-      `a stamp is ${aheadMs} ms ahead of this host's clock, and at most ${maxDriftMs} ms are allowed; it was refused. Set the clocks of both hosts (NTP)`,
+      `a stamp is ${aheadMs} ms ahead of this host's clock, and at most ${maxDriftMs} ms are allowed; it was refused. Synchronize the clocks of both hosts with NTP`,
     )
     this.stamp = stamp
     this.aheadMs = aheadMs
@@ -78,7 +78,7 @@ export class ClockDriftError extends TidemarkError {
   }
 }
 
-/** No stamp is left in this millisecond. Try again when the wall clock has passed `untilMs`; nothing has changed. */
+/** No stamp is left in this millisecond. Retry when the wall clock has passed `untilMs`; nothing has changed. */
 export class CounterOverflowError extends TidemarkError {
   override name = 'CounterOverflowError'
   declare readonly code: 'TIDEMARK_HLC_OVERFLOW'
@@ -87,7 +87,7 @@ export class CounterOverflowError extends TidemarkError {
   constructor(untilMs: number) {
     super(
       'TIDEMARK_HLC_OVERFLOW',
-      `all ${MAX_COUNTER + 1} stamps of the millisecond ${untilMs} are used; there are new ones when this host's clock has passed it. If that is long, the clock was set back`,
+      `all ${MAX_COUNTER + 1} stamps of the millisecond ${untilMs} are used; retry once this host's clock has passed it. If that takes long, the clock was set back`,
     )
     this.untilMs = untilMs
   }
@@ -108,8 +108,8 @@ export function packStamp(ms: number, counter: number): bigint {
 }
 
 /**
- * Gives out 64-bit stamps that follow the wall clock, and grow from cause to effect, also across hosts and restarts. An
- * engine can use them as the offsets of a log. Tidemark's own engines do not need it.
+ * Issues 64-bit timestamps that follow the wall clock and preserve causal order, even across hosts and restarts. An engine
+ * can use them as the offsets of a log. Tidemark's own engines do not need it.
  */
 export class HybridLogicalClock {
   readonly #clock: Clock
@@ -131,7 +131,7 @@ export class HybridLogicalClock {
         `reserveMs is ${reserveMs} and maxDriftMs ${maxDriftMs}; reserveMs must be less, or others refuse the first stamps after a restart`,
       )
     }
-    if (bound < 0n || bound >= MAX_STAMP) throw new ConfigurationError(`the stored bound ${bound} is not one of a stamp`)
+    if (bound < 0n || bound >= MAX_STAMP) throw new ConfigurationError(`the stored bound ${bound} is not a valid stamp`)
     this.#clock = clock
     this.#persist = persist
     this.#maxDriftMs = maxDriftMs
@@ -142,7 +142,7 @@ export class HybridLogicalClock {
     this.#counter = counter
   }
 
-  /** The last stamp that this clock has given out or, in a new life, a bound of those before. */
+  /** The last stamp that this clock issued. After a restart, an upper bound on the earlier ones. */
   get last(): bigint {
     return packStamp(this.#ms, this.#counter)
   }
@@ -157,7 +157,7 @@ export class HybridLogicalClock {
 
   /**
    * The stamp of the event that receives a message stamped `stamp`: greater than both. Throws {@link ClockDriftError},
-   * {@link CounterOverflowError}, `RangeError` when it is no stamp, or what `persist` throws; nothing has changed then.
+   * {@link CounterOverflowError}, `RangeError` for an invalid stamp, or what `persist` throws; nothing has changed then.
    */
   receive(stamp: bigint): bigint {
     if (stamp < 0n || stamp > MAX_STAMP) throw new RangeError(`${stamp} is not an unsigned 64-bit stamp`)

@@ -8,29 +8,29 @@
 /** A server's role in replication. */
 export type Role = 'primary' | 'replica'
 
-/** One node's answer to a position query: its role, timeline and position. */
+/** One node's response to a position query: its role, timeline and position. */
 export interface Observation {
   /**
-   * When the node was asked for its position, on this process's monotonic clock. The answer describes the node at this
-   * moment or later.
+   * When the position query was sent, on this process's monotonic clock. The response describes the node at this moment or
+   * later.
    */
   readonly sentAt: number
-  /** When the answer was complete, on this process's monotonic clock. */
+  /** When the response was complete, on this process's monotonic clock. */
   readonly receivedAt: number
   readonly role: Role
   /** Whether a primary refuses writes for now. Its address may lead to a successor by now. Default false. */
   readonly isReadOnly?: boolean | undefined
-  /** Identifies the replicated database system. Nodes of different systems never share a history. */
+  /** Identifies the replicated database system. Nodes of different systems never share a timeline. */
   readonly system: string
   /**
-   * The number of the node's history within its system (PostgreSQL: the timeline). A promotion begins a history
-   * with a higher number. `undefined` when the node did not say: then its position proves nothing.
+   * The node's timeline ID within its system. A promotion begins a timeline with a higher ID. `undefined` if the node did not
+   * report it, in which case its position proves nothing.
    *
-   * Two servers that are promoted independently of each other can choose the same number. Then the later
-   * history is renumbered to follow the earlier one: 2.001 after 2.
+   * Two servers that are promoted independently of each other can choose the same ID. The later timeline is then renumbered
+   * to follow the earlier one: 2.001 after 2.
    */
   readonly epoch: number | undefined
-  /** The number of the newest history that a replica has any record of, even while it follows no primary. Default: none. */
+  /** The highest timeline ID that a replica has any record of, even while it follows no primary. Default: none. */
   readonly record?: number | undefined
   /**
    * The number of the newest decision about which server is the primary, if the node's data contain one.
@@ -38,16 +38,17 @@ export interface Observation {
    */
   readonly decided?: number | undefined
   /**
-   * Names one uninterrupted life of the node. A restart or a rebuild begins a new incarnation; a promotion may keep
-   * it. No two servers have the same. Within one incarnation the applied position only grows. So a remembered position is a safe lower bound.
+   * Identifies one uninterrupted run of the server, and is unique among servers. A restart or a rebuild begins a new
+   * incarnation, whereas a promotion may keep it. Within one incarnation the applied position only grows, so a remembered
+   * position is a safe lower bound.
    */
   readonly incarnation: string
   /**
-   * Names the promotion that has made the node a primary, if the node has not restarted since. It tells a second promotion
-   * to the same `epoch` from a mere restart. Default: none, or not known.
+   * Names the promotion that has made the node a primary, if the node has not restarted since. It distinguishes a second
+   * promotion to the same `epoch` from a mere restart. Default: none, or not known.
    */
   readonly promotion?: string | undefined
-  /** In the history `epoch` of `system`: the offset up to which readers of this node see all writes. `undefined`: not known. */
+  /** On the timeline `epoch` of `system`: the offset up to which readers of this node see all writes. `undefined`: not known. */
   readonly applied: bigint | undefined
   /** @internal Up to which offset replicas can have a primary's log. Default: `applied`. */
   readonly flushed?: bigint | undefined
@@ -59,13 +60,13 @@ export interface Observation {
    */
   readonly replayAgeMs?: number | undefined
   /**
-   * The server's reason, if it refuses position queries for good. Then `applied` is never known. Such a
-   * primary serves everything, and such a replica nothing. Default: it answers them.
+   * The server's reason, if it permanently refuses position queries. Then `applied` is never known. Such a primary serves
+   * everything, and such a replica nothing. Default: it answers them.
    */
   readonly refusal?: string | undefined
   /**
-   * The numbered commits that the node has, for servers with GTIDs. Then `epoch` and `applied` are `undefined`, and
-   * `incarnation` must be the same text in all processes. Default: the server has one log.
+   * The node's GTID set, for servers with GTIDs. Then `epoch` and `applied` are `undefined`, and `incarnation` must be the
+   * same text in all processes. Default: the server has one log.
    */
   readonly executed?: Executed | undefined
 }
@@ -73,7 +74,7 @@ export interface Observation {
 /** A number for each origin of commits, such as a server's UUID. A missing origin counts as 0. */
 export type Vector = ReadonlyMap<string, bigint>
 
-/** The numbered commits that a server has. `executed.ts` says how positions name them. */
+/** A server's GTID set. `executed.ts` says how positions name them. */
 export interface Executed {
   /** The server's own name. It stays the same when the server restarts. */
   readonly server: string
@@ -83,9 +84,9 @@ export interface Executed {
   readonly own: readonly string[]
   /** Readers see *every* commit up to these numbers. So a number after a gap does not count. */
   readonly applied: Vector
-  /** Neither the server's readers nor its replicas have seen a greater number. A commit that is under way counts. */
+  /** Neither the server's readers nor its replicas have seen a greater number. This includes commits in flight. */
   readonly highest: Vector
-  /** Whether the server tells only the last number of each origin, so that a skipped commit does not show. Default false. */
+  /** Whether the server reports only the last number of each origin, so that a skipped commit does not show. Default false. */
   readonly hidesGaps?: boolean | undefined
 }
 
@@ -97,7 +98,7 @@ export function renumbered(epoch: number): number {
   return Number((epoch + 0.001).toFixed(3))
 }
 
-/** The name of the history `epoch` of `system`, as positions use it. See `position.ts`. */
+/** The name that positions use for the timeline `epoch` of `system`. See `position.ts`. */
 export function lineageOf(system: string, epoch: number): string {
   return `${system}/${epoch}`
 }

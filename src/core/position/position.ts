@@ -24,7 +24,7 @@
 /** The result of comparing two positions. `incomparable`: each contains something that the other lacks. */
 export type Ordering = 'before' | 'equal' | 'after' | 'incomparable'
 
-/** An offset in one lineage. */
+/** An offset on one timeline. */
 export interface PositionEntry {
   /** The name of a log with totally ordered offsets; at most {@link MAX_LINEAGE_BYTES} bytes of UTF-8. */
   readonly lineage: string
@@ -42,7 +42,7 @@ export class Position {
   /** The position without entries. Every position includes it, so a fence at `zero` requires nothing. */
   static readonly zero = new Position([])
 
-  /** Sorted by lineage, at most one entry for each lineage. */
+  /** Sorted by timeline name (`lineage`), with at most one entry per timeline. */
   readonly entries: readonly PositionEntry[]
 
   private constructor(entries: readonly PositionEntry[]) {
@@ -93,7 +93,7 @@ export class Position {
     return undefined
   }
 
-  /** Whether this position is equal to `other` or after it: a node at this position has everything up to `other`. */
+  /** Whether this position is equal to `other` or after it: a server at this position has everything up to `other`. */
   includes(other: Position): boolean {
     for (const entry of other.entries) {
       const mine = this.offsetIn(entry.lineage)
@@ -136,7 +136,7 @@ export class Position {
     return entries.length === this.entries.length ? this : new Position(entries)
   }
 
-  /** This position as text, for logs and error messages. Database engines write positions in other formats. */
+  /** The exact position as text, as events and the fields of errors carry it: `<timeline name>@<decimal offset>`. */
   toString(): string {
     return this.isZero ? 'zero' : this.entries.map(e => `${e.lineage}@${e.offset}`).join(' + ')
   }

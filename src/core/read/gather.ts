@@ -121,7 +121,7 @@ async function askOne<L extends Lease>(
 
     const position = reportedPosition(node, seen, cluster)
     // A node that does not report its position is not caught up. An old primary that came back is not in the quorum.
-    if (position === undefined || !node.usable) throw new Error(`${node.id} cannot say where it is`)
+    if (position === undefined || !node.usable) throw new Error(`${node.id} did not report its position`)
     return { node, lease, seen, position }
   } catch (error) {
     lease.release(true)

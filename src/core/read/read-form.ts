@@ -10,19 +10,19 @@ import type { Session } from '../session/session.js'
  * How a read is sent: alone, or with position queries on the same connection.
  *
  * - `plain`: alone.
- * - `settling`: on the primary, for a session with a write whose position is not known. After the read, the primary
- *   is asked for its position (`captured`), which includes that write.
- * - `bounded`: for monotonic reads, which never show older data than an earlier read. After the read, the server is
- *   asked for a position that includes everything that the read has shown (`bound`).
- * - `checked`: for an address that hides several servers. The server is asked for its position (`checked`) *before*
- *   the read takes its snapshot, and for `bound` after the read. The read and both queries reach the same server.
- *   Nothing is remembered of that server, because the next read may reach another one.
+ * - `settling`: on the primary, for a session with a write whose position is not known. After the read, the engine queries
+ *   the primary's position (`captured`), which includes that write.
+ * - `bounded`: for monotonic reads, which never show older data than an earlier read. After the read, the engine queries a
+ *   position that includes everything that the read has shown (`bound`).
+ * - `checked`: for an address that hides several servers. The engine queries the server's position (`checked`) *before* the
+ *   read takes its snapshot, and `bound` after the read. The read and both queries reach the same server. Nothing is
+ *   remembered of that server, because the next read may reach another one.
  */
 export type ReadForm = 'plain' | 'settling' | 'bounded' | 'checked'
 
 /**
- * The result of a read, and the server's answers to the position queries (see {@link ReadForm}). If an answer
- * is not known, it stays `undefined`. It is never guessed.
+ * The results of a read and of its position queries (see {@link ReadForm}). An unknown position must stay `undefined`, and
+ * never be guessed.
  */
 export interface ReadAnswer<R> {
   readonly result: R

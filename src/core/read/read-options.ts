@@ -22,8 +22,8 @@ export interface RouteOptions {
   /** @deprecated Has no effect: each read has a connection to itself. */
   readonly quick?: QuickKind | undefined
   /**
-   * For the option `latestByTable`: returns the only tables that the read may show, by the names of `Engine.readLog`. It
-   * is called after the log was read, since that may have told of a change of the schema. Default: any table.
+   * For the option `latestByTable`: returns the only tables that the read may show, by the names of `Engine.readLog`. It is
+   * called after the log was read, because the log may reveal a schema change. Default: any table.
    */
   readonly tables?: (() => readonly string[] | undefined) | undefined
   /** The only scopes (keys, objects or tables) that the read touches. Default: it may touch everything. */

@@ -18,15 +18,15 @@ import { Reading, type ReadingParts, type WantedRead } from './reading.js'
 
 const WITHOUT_PRIMARY =
   'the primary is not available, so a replica has served a GET that has credentials and no token. Its reads may be stale, and ' +
-  "their outcomes say 'eventual'. Where such a read should fail instead, give the middleware guarantee: 'latest'"
+  "their outcomes say 'eventual'. To make such reads fail instead, give the middleware guarantee: 'latest'"
 
 /** Runs several reads on one connection, and releases it. Throws a `Reroute` when another node should serve them. */
 export type ReadAttempt<L extends Lease, R> = (lease: L, node: Node, fence: Fence) => Promise<R>
 
 /**
- * Sends one read over the connection `lease`, together with the position queries that `form`
- * names. Releases the lease when the read has ended. Rejects with the driver's own error. The engine's
- * `rerouteReasonOf` then tells whether another node is to be tried.
+ * Sends one read over the connection `lease`, together with the position queries that `form` names. Releases the lease when
+ * the read has ended. Rejects with the driver's own error. The engine's `rerouteReasonOf` then decides whether to try another
+ * node.
  */
 export type SendRead<L extends Lease, R> = (lease: L, node: Node, form: ReadForm, fence?: Fence) => Promise<ReadAnswer<R>>
 

@@ -17,7 +17,7 @@ const MARK_EVERY_MS = 50
 const RETRY_MS = 1_000
 const BEGIN_TIMEOUT_MS = 2_000
 const notTold = (cause: unknown) =>
-  `cannot publish the position of this region to other regions: ${cause instanceof Error ? cause.message : cause}. Tidemark will retry. If a privilege is missing: GRANT SELECT, INSERT, DELETE ON tidemark_regions TO the application's user`
+  `other regions cannot be told where this one is, because its position could not be written to tidemark_regions: ${cause instanceof Error ? cause.message : cause}. Tidemark will retry. If a privilege is missing: GRANT SELECT, INSERT, DELETE ON tidemark_regions TO the application's user`
 
 export class OwnLog {
   readonly #rows: RegionRows

@@ -35,7 +35,7 @@ export async function readSoonest<R>({ session, signal: ended, clock, elsewhere,
   const token = session.token()
   const readIn = async (other: OtherRegion) => {
     await other.asked()
-    if (!other.isReachable) throw new Error('this region does not answer')
+    if (!other.isReachable) throw new Error('this region does not respond')
     const own = other.session(token, { user, guarantee, ladder, quiet })
     const result = await there(own, signal)
     if (own.lastOutcome?.guarantee !== guarantee) throw new Error('this answer may be incomplete')

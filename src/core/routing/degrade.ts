@@ -46,7 +46,7 @@ export class NotReadyError extends TidemarkError {
   /** How long to wait before the next attempt. Milliseconds; the HTTP header `Retry-After` needs seconds. */
   readonly retryAfterMs: number
   constructor(retryAfterMs: number) {
-    super('TIDEMARK_NOT_READY', `no replica has caught up with this session's writes yet; try again in ${retryAfterMs} ms`)
+    super('TIDEMARK_NOT_READY', `no replica has caught up with this session's writes yet; retry in ${retryAfterMs} ms`)
     this.retryAfterMs = retryAfterMs
   }
 }

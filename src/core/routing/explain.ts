@@ -5,6 +5,7 @@
 
 import type { Node } from '../node/node.js'
 import { Position } from '../position/position.js'
+import { readablePosition } from '../position/readable-position.js'
 import { entriesOf, type Fence, opens } from './fence.js'
 import type { Ladder, Step } from './ladder.js'
 import { usesPrimary } from './primary.js'
@@ -12,9 +13,9 @@ import type { Router } from './router.js'
 import { type ReadRequest, Walk } from './walk.js'
 
 export interface Explanation {
-  /** The result in one sentence: which node would serve, or the error. */
+  /** The result in one sentence: which server would serve the read, or the error. */
   readonly answer: string
-  /** What a node must have applied to serve this read. */
+  /** What a server must have applied to serve this read. */
   readonly needs: string
   /** What each rung would do, up to the one that ends the search. */
   readonly steps: readonly { readonly rung: string; readonly says: string }[]
@@ -49,7 +50,7 @@ export function explainRead(router: Router, ladder: Ladder, fence: Fence): Expla
 
 function answerOf(step: Step, fenced: boolean): string | undefined {
   if (step?.kind === 'node') return `${step.id} would serve it${fenced ? '' : ", possibly without the session's own writes"}.`
-  if (step?.kind === 'gather') return `The freshest of ${step.size} nodes would serve it.`
+  if (step?.kind === 'gather') return `The freshest of ${step.size} servers would serve it.`
   if (step?.kind === 'cached') return "The author's own cached value would serve it."
   if (step?.kind === 'refusal') return `The read would fail with ${step.error.code}.`
   return undefined
@@ -62,7 +63,7 @@ function describeStep(step: Step): string {
   if (step.kind === 'turn') return `waits up to ${step.budgetMs} ms for a slot on the primary, which is full`
   if (step.kind === 'vain') return 'passes at once, because no replica is expected to catch up in time'
   if (step.kind === 'gather')
-    return `asks ${step.size} of these nodes for their positions: ${step.candidates.map(node => node.id).join(', ')}`
+    return `queries the positions of ${step.size} of these servers: ${step.candidates.map(node => node.id).join(', ')}`
   return step.kind === 'cached' ? "serves the author's own value" : `ends the read with ${step.error.code}`
 }
 
@@ -80,13 +81,14 @@ function whyNoReplica({ cluster }: Router, fence: Fence, step: Step): string {
 
 function describePosition(node: Node): string {
   if (node.balanced) return 'several servers behind one address, checked on each connection'
-  return node.applied === undefined ? 'at an unknown position' : `at ${node.lineage}@${node.applied}`
+  return node.applied === undefined ? 'at an unknown position' : `at ${readablePosition(`${node.lineage}@${node.applied}`)}`
 }
 
 function describeFence(fence: Fence): string {
   if (fence.kind === 'none') return 'Any healthy server may serve it.'
-  if (fence.kind === 'at') return `It needs a server that has applied ${Position.of(entriesOf(fence))}.`
+  if (fence.kind === 'at')
+    return `It needs a server that has applied ${readablePosition(Position.of(entriesOf(fence)).toString())}.`
   if (fence.kind === 'primary')
     return 'The user may have a write with an unknown position, so the read needs the primary, or a server that has reached the current position of the primary.'
-  return `The user has a write at ${fence.position} that may be lost in a failover (${fence.verdict}). The primary would serve the read, and the outcome would report the possible loss.`
+  return `The user has a write at ${readablePosition(fence.position.toString())} that may be lost in a failover (${fence.verdict}). The primary would serve the read, and the outcome would report the possible loss.`
 }

@@ -14,11 +14,11 @@ import { type History, neededBy } from '../token/history.js'
 import type { ScopeId } from '../token/scope.js'
 
 /**
- * What a node must have applied to serve one read.
+ * The position that a server must have applied to serve a read.
  *
- * - `none`: nothing. Any healthy node may serve.
- * - `at`: the log up to `offset`, in the history that `lineage` names. Where the primary has several lineages, also
- *   `others`.
+ * - `none`: nothing. Any healthy server may serve the read.
+ * - `at`: the log up to `offset`, on the timeline that `lineage` names. If the primary writes several timelines, `others`
+ *   lists the remaining positions.
  * - `primary`: everything, so only the primary may serve. The session is uncertain: a write's position is not
  *   known. `position` includes those writes of the session whose position is known. With it, Tidemark notices a
  *   failover during the read.

@@ -67,7 +67,7 @@ export interface Situation {
   readonly fence: Fence
   /** The present time on the router's monotonic clock. Milliseconds. */
   readonly now: number
-  /** Nodes that have already failed this read. */
+  /** Servers that have already failed this read. */
   readonly excluded: ReadonlySet<Node> | undefined
   /** How many reads of this router are on the primary now. */
   readonly fallbacksInFlight: number
@@ -86,8 +86,8 @@ export interface Situation {
   /** The share of this router's last thousand or so reads that `sticky()` has sent to the primary. From 0 to 1. */
   readonly pinShare: number
   /**
-   * The minimum number of nodes, including the primary, that have applied a write when it is acknowledged. The
-   * database's write policy determines this number.
+   * The minimum number of servers, including the primary, that have applied a write when it is acknowledged. The database's
+   * write policy determines this number.
    */
   readonly writeQuorum: number
   /** The user's own value from the session cache, if it is new enough for the fence. */
@@ -100,11 +100,11 @@ export interface Situation {
   readonly turn: number
 }
 
-/** A step: wait until some node satisfies the fence, for at most `budgetMs`. */
+/** A step: wait until some server satisfies the fence, for at most `budgetMs`. */
 export interface Wait {
   readonly kind: 'wait'
   readonly budgetMs: number
-  /** Which nodes to wait for. Default: any replica. */
+  /** Which servers to wait for. Default: any replica. */
   readonly target?: Target
 }
 
@@ -146,22 +146,22 @@ export interface Refusal {
   readonly error: TidemarkError
 }
 
-/** What a rung decides. A `Node`: this node serves the read. `undefined`: the next rung decides. */
+/** A rung's decision. A `Node` serves the read, and `undefined` passes it to the next rung. */
 export type Step = Node | Wait | Turn | Vain | Gather | Cached | Refusal | undefined
 
 /** One step of a routing strategy. */
 export interface Rung {
   /** The name in outcomes and metrics. */
   readonly name: string
-  /** Whether each node that this rung chooses satisfies the fence. If not, the outcome's guarantee is `eventual`. */
+  /** Whether each server that this rung chooses satisfies the fence. If not, the outcome's guarantee is `eventual`. */
   readonly fenced: boolean
   /** The rung serves only from the primary. */
   readonly fallback?: boolean
   /** The reads that this rung sends to the primary count towards the limit `maxShare` of `sticky()`. */
   readonly pins?: boolean
   /**
-   * The rung combines several ways, like `fastest`. Outcomes name the way that the read took: `replica`, `wait`
-   * or `primary`.
+   * The rung combines several strategies, like `fastest`. Outcomes name the one that served the read: `replica`, `wait` or
+   * `primary`.
    */
   readonly isAnyWay?: boolean
   /** A replica that is further behind than this serves only when all other replicas are, too. Milliseconds. */
@@ -170,7 +170,7 @@ export interface Rung {
   readonly stuckMs?: number
   /** @internal The user has not limited the rung's reads on the primary. The default limits fail no read. */
   readonly hasDefaultLimits?: boolean
-  /** Decides about one read. It must be quick and must not change anything. */
+  /** Decides how to route one read. It must be fast and have no side effects. */
   step(situation: Situation): Step
 }
 

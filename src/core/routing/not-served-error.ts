@@ -3,6 +3,7 @@
 import type { Cluster } from '../cluster/cluster.js'
 import { isLater } from '../position/lineage.js'
 import { Position } from '../position/position.js'
+import { readablePosition } from '../position/readable-position.js'
 import { TidemarkError } from '../support/errors.js'
 import { entriesOf, type Fence } from './fence.js'
 import { usesPrimary } from './primary.js'
@@ -11,16 +12,16 @@ import type { Walk } from './walk.js'
 /** No server could serve the read. The message says what the read needed, and why each server could not provide it. */
 export class NotServedError extends TidemarkError {
   declare readonly code: 'TIDEMARK_NOT_SERVED'
-  /** What a node must have applied to serve the read, in words. */
+  /** What a server must have applied to serve the read: a position, or a description. */
   readonly required: string
-  /** For each node, its role and position, or the reason why it is not used, in words. */
+  /** A description of each server: its role and position, or the reason why it is not used. */
   readonly nodes: readonly string[]
   readonly waitedMs: number
   constructor(required: string, nodes: readonly string[], waitedMs: number, options?: ErrorOptions & { readonly why?: string }) {
     const why = options?.why === undefined ? '' : `: ${options.why}`
     super(
       'TIDEMARK_NOT_SERVED',
-      `no server could serve this read${why}. The read needs ${required}. ${nodes.join('; ')}.`,
+      `no server could serve this read${why}. The read needs ${readablePosition(required)}. ${nodes.join('; ')}.`,
       options,
     )
     this.required = required
@@ -34,7 +35,7 @@ export function notServed(walk: Walk, cluster: Cluster): NotServedError {
   const why = whyNotPrimary(walk, cluster)
   const required = requiredBy(walk.request.fence)
   const nodes = cluster.nodes.map(node => {
-    const where = node.lineage === undefined ? 'position not known' : `at ${node.lineage}@${node.applied}`
+    const where = node.lineage === undefined ? 'position not known' : `at ${readablePosition(`${node.lineage}@${node.applied}`)}`
     return `${node.id}: ${node.usable ? `${node.role}, ${where}` : node.problem?.reason}`
   })
   return new NotServedError(required, nodes, walk.waitedMs, { cause: walk.lastCause, why })
@@ -43,20 +44,20 @@ export function notServed(walk: Walk, cluster: Cluster): NotServedError {
 function whyNotPrimary({ request, excluded, lastCause, reroutes, isLastResort }: Walk, cluster: Cluster): string {
   const { primary, dispute } = cluster
   const { fence, ladder } = request
-  if (!isLastResort) return `servers have failed or restarted ${reroutes} times meanwhile`
+  if (!isLastResort) return `servers have failed or restarted ${reroutes} times during this read`
   if (!ladder.some(rung => usesPrimary(rung) && !rung.pins))
     return 'no replica is ready, and the option "ladder" has no fallback to the primary'
   if (primary === undefined) return dispute === undefined ? 'no primary is known' : 'it is not clear which server is the primary'
   const subject = `the primary (${primary.id})`
-  if (excluded?.has(primary)) return `${subject} did not answer it${lastCause instanceof Error ? ` (${lastCause.message})` : ''}`
+  if (excluded?.has(primary)) return `${subject} failed to run it${lastCause instanceof Error ? ` (${lastCause.message})` : ''}`
   if (fence.kind === 'at' && isLater(fence.lineage, cluster.lineage))
     return `${subject} was replaced, and its successor cannot be reached`
-  if (!primary.usable) return `${subject} ${primary.reachable ? 'cannot be used' : 'does not answer'}`
+  if (!primary.usable) return `${subject} ${primary.reachable ? 'cannot be used' : 'does not respond'}`
   return `${subject} is busy, and had no free slot within the limits maxInFlight and turnMs`
 }
 
 function requiredBy(fence: Fence): string {
-  if (fence.kind === 'none') return 'any healthy node'
-  if (fence.kind === 'primary' && fence.isLatest) return 'the primary, which alone knows the latest commit'
+  if (fence.kind === 'none') return 'any healthy server'
+  if (fence.kind === 'primary' && fence.isLatest) return 'the primary, because no other server is known to have the latest commit'
   return fence.kind === 'at' ? Position.of(entriesOf(fence)).toString() : 'the primary'
 }

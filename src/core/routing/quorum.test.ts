@@ -32,7 +32,9 @@ describe('w + r > n', () => {
           if (w + r > n) expect(check).not.toThrow()
           else {
             expect(check).toThrow(ConfigurationError)
-            expect(check).toThrow(`acknowledged by ${w} and reads ask ${r} of ${n} nodes, and ${w} + ${r} is not more than ${n}`)
+            expect(check).toThrow(
+              `acknowledged by ${w} and reads query ${r} of ${n} servers, and ${w} + ${r} is not more than ${n}`,
+            )
           }
         }
       }
@@ -41,7 +43,7 @@ describe('w + r > n', () => {
 
   test('without a write policy, a write is on one node', () => {
     for (const policy of [undefined, COMMITTED]) {
-      expect(() => checkQuorums([quorum(2)], policy, ofSize(3))).toThrow('acknowledged by 1 and reads ask 2 of 3')
+      expect(() => checkQuorums([quorum(2)], policy, ofSize(3))).toThrow('acknowledged by 1 and reads query 2 of 3')
       expect(() => checkQuorums([quorum(3)], policy, ofSize(3))).not.toThrow()
     }
   })
@@ -55,7 +57,7 @@ describe('w + r > n', () => {
   test('with a named node, a write is on one node, because that may be the primary itself', () => {
     for (const where of ['p', 'r1']) {
       expect(() => checkQuorums([quorum(2)], appliedOn(where), ofSize(3)), where).toThrow(
-        'acknowledged by 1 and reads ask 2 of 3',
+        'acknowledged by 1 and reads query 2 of 3',
       )
     }
   })
@@ -124,7 +126,9 @@ describe('settings that cannot work', () => {
   })
 
   test('a size greater than the number of nodes is refused', () => {
-    expect(() => checkQuorums([quorum(4)], quorum(), ofSize(3))).toThrow('a quorum of 4 can never be reached: there are 3 nodes')
+    expect(() => checkQuorums([quorum(4)], quorum(), ofSize(3))).toThrow(
+      'a quorum of 4 can never be reached: there are 3 servers',
+    )
     expect(() => checkQuorums([primary()], quorum(4), ofSize(3))).toThrow('a quorum of 4')
   })
 
@@ -142,7 +146,7 @@ describe('settings that cannot work', () => {
     const check = (where: string) => () => checkQuorums([], appliedOn(where), cluster)
     for (const where of ['p', 'r1', 'eu', 'us', 'any', 'all']) expect(check(where), where).not.toThrow()
     expect(check('r2')).toThrow(ConfigurationError)
-    expect(check('r2')).toThrow('names neither a node (p, r1) nor a region (eu, us)')
+    expect(check('r2')).toThrow('names neither a server (p, r1) nor a region (eu, us)')
   })
 })
 

@@ -31,18 +31,17 @@ import { ACKNOWLEDGE_DEFAULTS, ACKNOWLEDGE_OPTIONS, type AcknowledgeOptions, typ
 
 export interface QuorumOptions extends AcknowledgeOptions {
   /**
-   * Allows a quorum that is too small to be safe (w + r <= n: w of n nodes have applied a write when it is
-   * acknowledged, and a read asks r nodes). Then a read may miss acknowledged writes, and its outcome's guarantee is
-   * `eventual`. Default false.
+   * Allows a quorum that is too small to be safe (w + r <= n: w of n servers have applied a write when it is acknowledged,
+   * and a read queries r servers). Then a read may miss acknowledged writes, and its outcome's guarantee is `eventual`.
+   * Default false.
    */
   readonly allowPartial?: boolean
   /**
-   * For writes: the server itself answers COMMIT only when standbys have applied the transaction
+   * For writes: the server itself responds to COMMIT only when standbys have applied the transaction
    * (`synchronous_commit = remote_apply`). Then an acknowledged write survives a failover. Default false.
    *
-   * The server waits for as many standbys as its setting `synchronous_standby_names` says. Tidemark still counts by
-   * itself whether enough nodes have applied the write. It publishes a warning when the server waits for fewer nodes
-   * than the quorum needs.
+   * The server waits for as many standbys as `synchronous_standby_names` specifies. Tidemark still checks that enough servers
+   * have applied the write, and logs a warning if the primary waits for fewer than the quorum needs.
    */
   readonly remoteApply?: boolean
 }
@@ -53,15 +52,15 @@ const DEFAULTS: Required<QuorumOptions> = { ...ACKNOWLEDGE_DEFAULTS, allowPartia
 /** A quorum is both a rung for reads and a policy for writes. */
 export interface Quorum extends Rung, WritePolicy {
   readonly allowPartial: boolean
-  /** How many of `nodeCount` nodes the quorum needs. */
+  /** How many of `nodeCount` servers the quorum needs. */
   sizeOf(nodeCount: number): number
 }
 
 /**
- * A quorum of `size` nodes, including the primary. Default: the majority of all nodes.
+ * A quorum of `size` servers, including the primary. Default: the majority of all servers.
  *
- * - As a rung, it asks that many nodes for their positions and reads from the freshest.
- * - As a write policy, it acknowledges a write when that many nodes have applied it.
+ * - As a rung, it queries the positions of that many servers and reads from the freshest.
+ * - As a write policy, it acknowledges a write when that many servers have applied it.
  *
  * `timeoutMs` limits both.
  */
@@ -138,17 +137,17 @@ function checkSize(size: number, cluster: Pick<Cluster, 'nodes'>): void {
   const hidden = cluster.nodes.find(node => node.balanced)
   if (hidden !== undefined) {
     throw new ConfigurationError(
-      `a quorum counts nodes, and the address of ${hidden.id} hides an unknown number of them. List each server separately`,
+      `a quorum counts servers, and the address of ${hidden.id} hides an unknown number of them. List each server separately`,
     )
   }
   if (size > cluster.nodes.length) {
-    throw new ConfigurationError(`a quorum of ${size} can never be reached: there are ${cluster.nodes.length} nodes`)
+    throw new ConfigurationError(`a quorum of ${size} can never be reached: there are ${cluster.nodes.length} servers`)
   }
 }
 
 function intersectionError(w: number, r: number, n: number): ConfigurationError {
   return new ConfigurationError(
-    `w + r ≤ n: writes are acknowledged by ${w} and reads ask ${r} of ${n} nodes, and ${w} + ${r} is not more than ${n}, so a read may miss every node that has the write. ` +
+    `w + r ≤ n: writes are acknowledged by ${w} and reads query ${r} of ${n} servers, and ${w} + ${r} is not more than ${n}, so a read may miss every server that has the write. ` +
       'Raise one of the two numbers, or allow it by quorum(…, { allowPartial: true }).',
   )
 }

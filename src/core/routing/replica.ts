@@ -21,7 +21,7 @@ export const REPLICA_OPTIONS: Kinds<ReplicaOptions> = { maxLagMs: number({ min: 
 /**
  * Serves from a replica that satisfies the fence. Among several it prefers, in this order:
  *
- * 1. one in the router's own region
+ * 1. one in this process's region
  * 2. the one that has served the same session or client last
  * 3. the one with the fewest reads in progress, relative to its weight
  * 4. the nearest by measured round trip

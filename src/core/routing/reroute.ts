@@ -13,8 +13,8 @@ const PRIMARY_REASON_OF: Readonly<Record<RerouteReason, PrimaryReason | undefine
 }
 
 /**
- * The code for a database engine throws this when a node could not serve a read, and has returned no rows for it. The
- * router then tries another node.
+ * An engine throws this when a node could not serve a read, and has returned no rows for it. The router then tries another
+ * node.
  */
 export class Reroute {
   readonly reason: RerouteReason

@@ -362,13 +362,13 @@ describe('the end of the ladder', () => {
     const error = await bench.read({ fence: at(95), ladder: [replica(), primary()] }, refuse).catch(error => error)
     expect(error).toBeInstanceOf(NotServedError)
     expect(error).toMatchObject({
-      message: expect.stringMatching(/^no server could serve this read: the primary \(p\) did not answer it \(refused\)/),
+      message: expect.stringMatching(/^no server could serve this read: the primary \(p\) failed to run it \(refused\)/),
       code: 'TIDEMARK_NOT_SERVED',
       required: `${T1}@95`,
-      nodes: ['p: cut off', `r1: replica, at ${T1}@50`, 'r2: replica, position not known'],
+      nodes: ['p: cut off', 'r1: replica, at 0/32, timeline 1', 'r2: replica, position not known'],
       waitedMs: 0,
     })
-    for (const part of [error.required, ...error.nodes]) expect(error.message).toContain(part)
+    for (const part of ['The read needs 0/5F, timeline 1.', ...error.nodes]) expect(error.message).toContain(part)
     await bench.expectIdle()
   })
 

@@ -52,7 +52,7 @@ export class Router {
   readonly #waitingSince = new Map<Walk, number>()
   #pinShare = 0
   #roundRobin = 0
-  /** The minimum number of nodes, including the primary, that have applied a write when it is acknowledged. */
+  /** The minimum number of servers, including the primary, that have applied a write when it is acknowledged. */
   writeQuorum: () => number = () => 1
 
   constructor(cluster: Cluster, waitingRoom: WaitingRoom, clock: Clock) {

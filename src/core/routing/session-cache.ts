@@ -41,12 +41,11 @@ export interface SessionCacheOptions {
  * A value is used until a replica has the write and can serve the read, or until `ttlMs` has passed.
  *
  * - **Nobody else gets the value.** Values are kept for each user, or for each session without a user.
- * - **A later write of the same user makes the value useless**, unless that write had another
- *   scope.
+ * - **A later write of the same user invalidates the value**, unless that write had another scope.
  * - **In a transaction**, use the transaction's own `put` and `cache`. The value is kept if the
  *   transaction commits.
- * - **The cache lives in one process.** `sessionCache: { maxSessions, maxEntries }` limits it. In
- *   another process the read goes on down the ladder.
+ * - **The cache lives in one process.** `sessionCache: { maxSessions, maxEntries }` limits it. In another process, the read
+ *   tries the next rung.
  */
 export function sessionCache(options: SessionCacheOptions = {}): Rung {
   checkOptions('sessionCache()', options, { ttlMs: number({ min: 1 }) })

@@ -8,8 +8,8 @@ import { hasRoomOnPrimary, usablePrimary } from './primary.js'
 
 export interface StickyOptions {
   /**
-   * `node`: read from the node that took the write. `region`: read from any node in that node's region that has
-   * applied the write. Default `node`.
+   * `node`: read from the server that accepted the write. `region`: read from any server in its region that has applied the
+   * write. Default `node`.
    */
   readonly to?: 'node' | 'region'
   /**
@@ -28,12 +28,12 @@ export const STICKY_OPTIONS: Kinds<StickyOptions> = {
 }
 
 /**
- * After a write, keeps the session's reads on the node (or region) that took the write. This ends when every
+ * After a write, keeps the session's reads on the server (or in the region) that accepted the write. This ends when every
  * replica that could serve the session has applied the write, not after a fixed time.
  *
- * The process stores nothing for this. The token carries the position of the write. The position names a log history,
- * and the node that writes this history is the one to read from. So it also works in a new tab, device or process.
- * After a promotion that preserved the write, the position leads to the new primary.
+ * This needs no state in the process, because the token's position identifies a timeline, and therefore the server that
+ * writes it. It also works in a new tab, device or process. After a promotion that preserved the write, the position leads to
+ * the new primary.
  *
  * It is not enough that one replica has the write: later reads may go to any other replica.
  */

@@ -7,6 +7,7 @@
  */
 import type { Cluster } from '../cluster/cluster.js'
 import { ANY_REPLICA, hasPosition, type Target } from '../cluster/target.js'
+import { readablePosition } from '../position/readable-position.js'
 import { describeValue } from '../support/describe-value.js'
 import { ConfigurationError, TidemarkError } from '../support/errors.js'
 import { MAX_TIMER_MS, number, oneOf } from '../support/kinds.js'
@@ -16,15 +17,15 @@ import { checkOptions, type Kinds, withDefaults } from '../support/options.js'
 export interface WritePolicy {
   /** The name in events and errors. */
   readonly name: string
-  /** Which nodes must have applied the write. */
+  /** Which servers must have applied the write. */
   readonly target: Target
   /** The longest that the acknowledgement is delayed, in milliseconds. */
   readonly timeoutMs: number
   /** What happens on timeout: see {@link AcknowledgeOptions}. */
   readonly onTimeout: 'error' | 'return'
-  /** The minimum number of nodes, including the primary, that have applied a write when this policy acknowledges it. */
+  /** The minimum number of servers, including the primary, that have applied a write when this policy acknowledges it. */
   acknowledgedBy(nodeCount: number): number
-  /** Whether the server itself answers COMMIT only when standbys have applied it (`synchronous_commit = remote_apply`). */
+  /** Whether the server itself responds to COMMIT only when standbys have applied it (`synchronous_commit = remote_apply`). */
   readonly remoteApply?: boolean
   /** Throws {@link ConfigurationError} when the policy cannot work on this cluster. */
   check?(cluster: Pick<Cluster, 'nodes'>): void
@@ -52,8 +53,8 @@ export class NotAppliedError extends TidemarkError {
   constructor(policy: string, position: string, waitedMs: number) {
     super(
       'TIDEMARK_NOT_APPLIED',
-      `the write is committed, at ${position}, but ${policy} was not reached within ${Math.round(waitedMs)} ms. Do not retry it; ` +
-        'the session sees it all the same. Raise timeoutMs, or choose onTimeout: "return".',
+      `the write is committed, at ${readablePosition(position)}, but ${policy} was not reached within ${Math.round(waitedMs)} ms. Do not retry it; ` +
+        'the session still sees it. Raise timeoutMs, or choose onTimeout: "return".',
     )
     this.policy = policy
     this.position = position
@@ -93,7 +94,7 @@ export const ACKNOWLEDGE_OPTIONS: Kinds<AcknowledgeOptions> = {
 export function appliedOn(where: string, options: AcknowledgeOptions = {}): WritePolicy {
   if (typeof where !== 'string' || where === '') {
     throw new ConfigurationError(
-      `appliedOn(where) must be the name of a node or region, 'any' or 'all', not ${describeValue(where)}`,
+      `appliedOn(where) must be the name of a server or region, 'any' or 'all', not ${describeValue(where)}`,
     )
   }
   checkOptions('appliedOn()', options, ACKNOWLEDGE_OPTIONS)
@@ -140,7 +141,7 @@ function checkNodesNamed(where: string, cluster: Pick<Cluster, 'nodes'>): void {
   if (nodes.length === 0) {
     const regions = [...new Set(cluster.nodes.flatMap(({ region }) => region ?? []))]
     throw new ConfigurationError(
-      `appliedOn("${where}") names neither a node (${cluster.nodes.map(node => node.id).join(', ')}) nor a region (${regions.join(', ') || 'none is configured'}), nor 'any' or 'all'`,
+      `appliedOn("${where}") names neither a server (${cluster.nodes.map(node => node.id).join(', ')}) nor a region (${regions.join(', ') || 'none is configured'}), nor 'any' or 'all'`,
     )
   }
   const hidden = nodes.find(node => node.balanced)

@@ -11,7 +11,7 @@ const FAILURES_TO_LOG = 3
 /** A crash or a failover removes the row once. */
 const RESETS_TO_LOG = 10
 const KEEPS_RESETTING =
-  'the token store is not trusted, because its mark on the primary is reset again and again. On MySQL, this happens while the primary applies transactions from another server'
+  'the token store is not trusted, because its mark on the primary keeps being reset. On MySQL, this happens while the primary applies transactions from another server'
 
 interface Answer {
   readonly sent: Moment
@@ -117,7 +117,7 @@ export class MarkReader {
     } else if (!isOver && writer !== '' && !this.#hasLoggedDistrust) {
       this.#hasLoggedDistrust = true
       log.warn(
-        `the token store is not trusted, because ${writer} cannot store positions in it. Reads of known users first ask the primary for its position`,
+        `the token store is not trusted, because ${writer} cannot store positions in it. Reads of known users first query the position of the primary`,
       )
     }
   }

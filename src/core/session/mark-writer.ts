@@ -11,7 +11,7 @@ const RETRY_MS = 100
 const KEEP_MS = 60_000
 
 export const UNRECORDED =
-  'neither the token store nor the primary has recorded the position of a write. Its user can miss it until one of them answers again'
+  'neither the token store nor the primary has recorded the position of a write. Its user can miss it until one of them responds again'
 
 interface SentMark {
   readonly sent: Moment

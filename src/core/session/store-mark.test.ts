@@ -116,7 +116,7 @@ test('a row that keeps vanishing is logged, but a single failover is not', async
   expect(lines).toEqual([])
 
   await readMark(20)
-  expect(lines).toEqual([expect.stringContaining('is reset again and again')])
+  expect(lines).toEqual([expect.stringContaining('keeps being reset')])
 })
 
 test('a failing store is logged at once, once, and again when it works', async () => {

@@ -25,25 +25,24 @@ import { checkOptions } from '../support/options.js'
  * Keeps the newest write position of each known user. So a device without a token, or with an old one, still sees what
  * another device wrote.
  *
- * **The store may forget a user** at any time, but only as a whole. That user's next read then goes to the primary
- * once. A later `raise` stores a new position. The primary told that position after the user's latest write, so it
- * includes all earlier writes, too.
+ * **The store may forget a user** at any time, but only as a whole. That user's next read then goes to the primary once. A
+ * later `raise` stores a new position. The primary reported that position after the user's latest write, so it includes all
+ * earlier writes, too.
  *
- * **An older position must never come back.** Nobody could see that it is out of date, and a read could miss a write.
+ * **An older position must never come back.** Tidemark could not detect that it is outdated, and a read could miss a write.
  * For the same reason a store serves one database. Two databases have two logs, and need two tables or prefixes.
  *
- * Every method may reject, and may be slow. Callers set a limit and fall back to the primary. They never fail a write
- * because of the store. After a rejected `raise` the position may be stored or not. Both are safe, and the caller may
- * repeat the call.
+ * Every method may reject, and may be slow. Callers set a limit and fall back to the primary. They never fail a write because
+ * of the store. After a rejected `raise` the position may be stored or not. Both are safe, and the caller may retry.
  */
 export interface TokenStore {
   /**
-   * Adds `position` to the user's stored position. Of two positions in the same history, the later one stays. So the
-   * store never goes back, whatever the order of the calls, and however many processes call.
+   * Adds `position` to the user's stored position. Of two positions on the same timeline, the later one is kept, so the
+   * stored position never decreases, whatever the order of the calls, and however many processes call.
    *
-   * In the same step the store removes everything that `settled` includes. These are positions of lost writes, in a
-   * history that a failover has ended. The user has been told of the loss. If they stayed, the user would be told again
-   * at every request.
+   * In the same step the store removes everything that `settled` includes. These are the positions of lost writes, on a
+   * timeline that a failover has ended. The loss has been reported to the user, and would be reported again on every request
+   * if they remained.
    *
    * The result is exactly (stored without `settled`) joined with `position`, even if `settled` and `position` overlap.
    */
@@ -54,12 +53,11 @@ export interface TokenStore {
    */
   get(user: string): Promise<Position | undefined>
   /**
-   * Tells the store whether positions are missing in it. `reporter` names the calling process. `isIncomplete: true`:
-   * this process has acknowledged writes whose positions the store does not have. `false`: the store has all of them
-   * now.
+   * Reports whether the store is missing positions. `reporter` names the calling process. `isIncomplete: true`: this process
+   * has acknowledged writes whose positions the store does not have. `false`: the store has all of them now.
    *
-   * After a call with `true` has resolved, every `get` answers `undefined`, in all processes and for all users, until
-   * each reporter has said `false`. This must work while `raise` does not, for instance while the users' positions
+   * After a call with `true` has resolved, every `get` resolves to `undefined`, in all processes and for all users, until
+   * each reporter has called it with `false`. This must work while `raise` does not, for instance while the users' positions
    * are locked.
    *
    * A reporter repeats `true` every ten seconds. After a minute of silence, the process counts as dead, and its missing
@@ -78,9 +76,8 @@ export interface TokenStore {
    *
    * A store with a limit of users may apply the limit here, too.
    *
-   * Forgetting a user is always safe. `retainMs` only
-   * avoids position queries on the primary: each forgotten user costs one. One call does a limited amount of work,
-   * so callers repeat it again and again.
+   * Forgetting a user is always safe. `retainMs` only avoids position queries on the primary: each forgotten user costs one.
+   * One call does a limited amount of work, so Tidemark calls it periodically.
    */
   expire?(applied: Position): Promise<void>
   /** @internal Called at the start. Rejects with an error that says what the store's server lacks. */

@@ -1,7 +1,7 @@
 import { describeValue } from '../support/describe-value.js'
 import { ConfigurationError } from '../support/errors.js'
 
-/** The id of a user, as an application may have it. */
+/** A user's ID. `undefined`, `null` and `''` mean that there is no user. */
 export type UserId = string | number | bigint | null | undefined
 
 /**

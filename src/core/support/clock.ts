@@ -5,16 +5,16 @@ import { inBackground } from './in-background.js'
 import { clearTimeout, setImmediate, setTimeout } from './timers.js'
 
 /**
- * The only source of time, timers and randomness in the core. The simulator replaces this one object and runs
- * the real code on virtual time.
+ * The only source of time, timers and randomness in Tidemark's core. The simulator replaces this one object and runs the real
+ * code on virtual time.
  */
 export interface Clock {
   /**
-   * Milliseconds on a monotonic clock of this process. Only differences mean something. All waits and all ages
-   * of data are measured with it.
+   * Milliseconds on a monotonic clock of this process. Only differences are meaningful. All waits and replication lag are
+   * measured with it.
    */
   now(): number
-  /** Milliseconds since 1970 by this host's clock, which may be wrong. Never used to judge how fresh data are. */
+  /** Milliseconds since 1970 by this host's clock, which may be wrong. It is never used to decide whether data is fresh. */
   wallNow(): number
   /**
    * Like the global `setTimeout`. `keepAlive` says that a caller waits for the timer. Without it, the process may exit

@@ -47,16 +47,15 @@ export interface History {
   /** A position that includes everything that the session has read. `zero` unless the session asks for monotonic reads. */
   readonly reads: Position
   /**
-   * The session may have written something whose position is not known. Reasons: the answer to COMMIT was lost, the
+   * The session may have written something whose position is not known. This happens if the response to COMMIT was lost, the
    * session's positions did not fit in a token, or a known user came without a token.
    *
-   * The next read asks the primary for its position, which includes any such write. Then the session is certain
-   * again.
+   * The next read queries the primary's position, which includes any such write, and the session is then certain again.
    */
   readonly uncertain: boolean
   /**
-   * A response to this client may go on writing until this time, in milliseconds since 1970. No answer of the primary
-   * settles that, so a token with this time is always uncertain. `http/response/late-writes.ts` has the argument.
+   * A response to this client may keep writing until this time, in milliseconds since 1970. No position query can cover those
+   * future writes, so a token with this time is always uncertain. `http/response/late-writes.ts` has the argument.
    */
   readonly lateUntil?: number | undefined
 }

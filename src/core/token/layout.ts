@@ -97,8 +97,8 @@ export class TokenRejectedError extends TidemarkError {
 export interface TokenContent {
   readonly history: History
   /**
-   * When the token was issued, by the issuing host's clock, in milliseconds since 1970. Never used to judge how
-   * fresh data are.
+   * When the token was issued, by the issuing host's clock, in milliseconds since 1970. It is never used to decide whether
+   * data is fresh.
    */
   readonly issuedAt: number
   /** Says which secret signed the token. */
@@ -300,7 +300,7 @@ function readLineage(reader: Reader): string {
   try {
     return fromUtf8.decode(reader.take(length))
   } catch {
-    throw new TokenRejectedError('malformed', 'a lineage is not UTF-8')
+    throw new TokenRejectedError('malformed', 'a timeline name is not UTF-8')
   }
 }
 
@@ -325,7 +325,7 @@ function readMarks(reader: Reader, lineages: readonly string[]): Marks {
 
 function lineageAt(lineages: readonly string[], index: number): string {
   const lineage = lineages[index]
-  if (lineage === undefined) throw new TokenRejectedError('malformed', 'an entry refers to a lineage that is not there')
+  if (lineage === undefined) throw new TokenRejectedError('malformed', 'an entry refers to a missing timeline')
   return lineage
 }
 

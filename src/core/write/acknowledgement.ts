@@ -51,5 +51,5 @@ export async function acknowledge(
 /** Throws {@link NotAppliedError} if the write policy was not met in time, unless the policy's `onTimeout` is `return`. */
 export function throwUnreached(policy: WritePolicy, write: LastWrite): void {
   if (write.acknowledged || policy.onTimeout === 'return') return
-  throw new NotAppliedError(policy.name, write.position ?? 'a position that was not answered', write.waitedMs)
+  throw new NotAppliedError(policy.name, write.position ?? 'an unknown position', write.waitedMs)
 }

@@ -4,10 +4,10 @@ import type { Lease } from '../execution/engine.js'
 import type { OutcomeUnknownError } from '../execution/errors.js'
 import type { Position } from '../position/position.js'
 
-/** The server's answer to a statement, as far as it has arrived. */
+/** The server's response to a statement, which may be incomplete. */
 export interface Sent<R> {
   readonly result?: R | undefined
-  /** Why the statement failed, or why its answer was lost. In the second case the commit may have happened. */
+  /** Why the statement failed, or why its response was lost. In the second case the commit may have happened. */
   readonly error?: unknown
   /** A read-only server or a pooler has refused the whole statement, so it changed nothing and may be retried. Default false. */
   readonly isRefused?: boolean

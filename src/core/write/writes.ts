@@ -56,8 +56,8 @@ import { lost, type Sent, unanswered } from './sent.js'
 
 export interface WriteOptions<R, L extends Lease = Lease> {
   /**
-   * The connection to the primary on which the write must run. The caller already has it and goes on using it, so the
-   * lease's `release` must keep the connection open. Default: any connection to the primary.
+   * The connection to the primary on which the write must run. The caller already holds it and keeps using it, so the lease's
+   * `release` must keep the connection open. Default: any connection to the primary.
    */
   readonly on?: NodeLease<L> | undefined
   /**
@@ -71,13 +71,13 @@ export interface WriteOptions<R, L extends Lease = Lease> {
   readonly scopes?: readonly ScopeId[] | undefined
   /** The statement is a read that only the primary may serve. It has a fence and an outcome. Default false. */
   readonly isRead?: boolean
-  /** The guarantee that such a read has asked for. Default: as its scope says. */
+  /** The guarantee that such a read requested. Default: as its scope says. */
   readonly guarantee?: 'latest' | undefined
   /** @internal The needs of such a read, if the caller has them already. */
   readonly needs?: ReadNeeds
-  /** The statement may write, so the caller's answer waits for the write policy. Default: true, unless `isRead` is set. */
+  /** The statement may write, so its acknowledgement waits for the write policy. Default: true, unless `isRead` is set. */
   readonly mayWrite?: boolean
-  /** The statement looks like a read, and may write only because the engine has not judged it yet. Default false. */
+  /** The statement looks like a read, and may write only because the engine has not classified it yet. Default false. */
   readonly isPending?: boolean | undefined
   /** @internal It may write only because it is too long to parse. It is not counted as a write. */
   readonly isSkimmedRead?: boolean | undefined
@@ -102,13 +102,13 @@ export interface WriteOptions<R, L extends Lease = Lease> {
 }
 
 export interface WritePlan {
-  /** Whether to ask for the write's position after the commit, on the same connection. */
+  /** Whether to query the write's position after the commit, on the same connection. */
   readonly capture: boolean
   /** The write policy, for engines whose servers can delay a COMMIT until replicas have it. `undefined`: there is none. */
   readonly policy: WritePolicy | undefined
 }
 
-/** Sends a statement to the primary, and never repeats it. The connection stays in use until `Sent.release`. */
+/** Sends a statement to the primary, and never retries it. The connection stays in use until `Sent.release`. */
 export type SendWrite<L extends Lease, R> = (lease: L, node: Node, plan: WritePlan) => Promise<Sent<R>>
 
 /** Adapts a read to the write path. `send` releases the connection itself. */

@@ -41,7 +41,7 @@ test.each([
   [{ host: 'one', password: 's3cret' }, 'primary: { config: { host: … } }'],
   [{ primary: 'mysql://one', connectionLimit: 3 }, 'pool: { connectionLimit: … }'],
   [{ primary: mysql.createPool('mysql://app:s3cret@one/shop') }, 'use db.pool in its place'],
-  [{ primary: 'mysql://one', authority: 'http://app:s3cret@one' }, 'authority is no address'],
+  [{ primary: 'mysql://one', authority: 'http://app:s3cret@one' }, 'authority is not an address'],
   [{ primary: 'mysql://one', latestByTable: true }, 'latestByTable'],
 ])('a mistake is named, and no password: %#', (config, advice) => {
   let error: unknown
@@ -91,7 +91,7 @@ test.each([
   [{ primary: { config: { host: 'one', rejectUnauthorized: true } } }, 'rejectUnauthorized'],
   [{ primary: { config: { host: 'one', dialectOptions: { ssl: {} } } } }, 'dialectOptions'],
 ])('a request for TLS that mysql2 would ignore is refused by name: %j', (config, name) => {
-  expect(() => specsOf(config as TidemarkConfig)).toThrow(`asks for TLS by "${name}"`)
+  expect(() => specsOf(config as TidemarkConfig)).toThrow(`requests TLS with "${name}"`)
 })
 
 test('a library’s request for TLS is refused unless the pool has it', async () => {

@@ -36,8 +36,8 @@ export interface TidemarkConfig extends Omit<SqlConfig<NodeAddress>, 'scopes' | 
    */
   readonly authority?: string | PoolOptions | AuthorityFunction
   /**
-   * The database user who asks the servers for their positions. With the privilege REPLICATION CLIENT (MariaDB: REPLICA
-   * MONITOR) it also sees which server each replica follows. Default: the user of each node.
+   * The database user for position queries. With the privilege REPLICATION CLIENT (MariaDB: REPLICA MONITOR) it also sees
+   * which server each replica follows. Default: each server's user.
    */
   readonly monitor?: MonitorOptions
   /**
@@ -145,12 +145,14 @@ function addressing(config: TidemarkConfig, driver: Driver): Addressing<PoolOpti
 function checkedUrl(url: string): string {
   const scheme = SCHEME.exec(url)?.[1]
   if (scheme === undefined || showsPassword(url)) throw unreadableUrl()
-  if (!/^(mysql|mariadb)/i.test(scheme)) throw new ConfigurationError(`the URL of a node begins with ${scheme}://; ${ADVICE}`)
+  if (!/^(mysql|mariadb)/i.test(scheme)) throw new ConfigurationError(`the URL of a server begins with ${scheme}://; ${ADVICE}`)
   return url
 }
 
 function unreadableUrl(): ConfigurationError {
-  return new ConfigurationError(`a node's URL cannot be parsed; ${ADVICE}. In a password, write / as %2F, # as %23 and % as %25`)
+  return new ConfigurationError(
+    `a server's URL cannot be parsed; ${ADVICE}. In a password, write / as %2F, # as %23 and % as %25`,
+  )
 }
 
 /** The option `pool`, then the parts of the URL, then the node's own options. mysql2 reads the URL, and checks the result. */
@@ -173,7 +175,7 @@ function optionsOf(
   try {
     new Config(options)
   } catch (cause) {
-    throw new ConfigurationError(`mysql2 refuses the options of a node: ${(cause as Error).message}`, { cause })
+    throw new ConfigurationError(`mysql2 rejects the options of a server: ${(cause as Error).message}`, { cause })
   }
   return options
 }

@@ -71,7 +71,7 @@ function authorityOf(config: TidemarkConfig, driver: Driver, clock: Clock, timeo
       : authority?.host || authority?.uri || authority?.socketPath
   if (!isAddress) {
     throw new ConfigurationError(
-      "authority is no address; expected 'mysql://…' or mysql2's options, for an address that always leads to the primary, or a function",
+      "authority is not an address; expected 'mysql://…' or mysql2's options, for an address that always leads to the primary, or a function",
     )
   }
   const { id, options } = joiningSpec(typeof authority === 'string' ? authority : { config: authority }, config, driver)

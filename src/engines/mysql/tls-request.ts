@@ -36,7 +36,7 @@ export function withRequestedTls(given: PoolOptions, url: string | undefined, co
   const ignored = options.ssl ? undefined : (requestIn(options) ?? requestInUrl(url ?? '') ?? requestInUrl(given.uri ?? ''))
   if (ignored === undefined) return options
   throw new ConfigurationError(
-    `a node asks for TLS by "${ignored}", which mysql2 would ignore. Give the option pool: { ssl: { … } }, or put ssl-mode=REQUIRED, VERIFY_CA or VERIFY_IDENTITY into the URL's query`,
+    `a server's configuration requests TLS with "${ignored}", which mysql2 would ignore. Give the option pool: { ssl: { … } }, or put ssl-mode=REQUIRED, VERIFY_CA or VERIFY_IDENTITY into the URL's query`,
   )
 }
 

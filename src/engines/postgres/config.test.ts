@@ -34,9 +34,9 @@ function refusal(work: () => unknown): string {
 describe('a configuration of the wrong shape', () => {
   test.each<[config: unknown, expected: RegExp]>([
     [undefined, /tidemark\(\) takes an object of options, not undefined/],
-    [{ replicas: 5 }, /replicas must be a list of nodes, not 5/],
-    [{ nodes: [null] }, /a node must be a URL, a pg.Pool or an object of options/],
-    [{ nodes: [7] }, /a node must be a URL/],
+    [{ replicas: 5 }, /replicas must be a list of servers, not 5/],
+    [{ nodes: [null] }, /a server must be a URL, a pg.Pool or an object of options/],
+    [{ nodes: [7] }, /a server must be a URL/],
     [{ nodes: [{ url: 5 }] }, /a node: url must be a URL .*not of type number/],
     [{ nodes: [{ pool: {} }] }, /a node: pool must be a pg.Pool, not an object/],
     [{ nodes: [{ config: 'host' }] }, /a node: config must be an object/],
@@ -52,7 +52,7 @@ describe('a configuration of the wrong shape', () => {
     [{ connectionString: 'postgres://db/app' }, /no option "connectionString".*primary: /],
     [{ nodes: NODES, max: 5 }, /no option "max".*pool: \{ max/],
     [{ nodes: NODES, ssl: true }, /no option "ssl".*pool: \{ ssl/],
-    [{ primary: undefined }, /no node is configured.*primary is undefined/],
+    [{ primary: undefined }, /no server is configured.*primary is undefined/],
     [{ nodes: NODES, monitor: { user: 'a', pasword: 'secret' } }, /monitor has no option "pasword"; did you mean password/],
     [{ nodes: NODES, pollTimeoutMs: 2 ** 31 }, /pollTimeoutMs must be a number greater than 0 and at most 2147483647/],
     [{ nodes: NODES, pollIntervalMs: Symbol('x') }, /pollIntervalMs must be .*not Symbol\(x\)/],

@@ -39,7 +39,7 @@ export interface RegionOptions {
   readonly nodes?: NodeAddresses
   /** The system that chooses the primary of this region: see {@link TidemarkConfig.authority}. Default: Tidemark chooses. */
   readonly authority?: AuthorityOption
-  /** The database user that asks this region's servers for their positions. Default: {@link TidemarkConfig.monitor}. */
+  /** The database user for position queries in this region. Default: {@link TidemarkConfig.monitor}. */
   readonly monitor?: MonitorOptions
 }
 
@@ -62,10 +62,10 @@ export interface TidemarkConfig extends SqlConfig<NodeAddress> {
    */
   readonly authority?: AuthorityOption
   /**
-   * The database user for Tidemark's own queries: which position has a server reached, and which writes has a
-   * failover preserved? They need privileges (`npx --no tidemark grants`). With this option the application's user
-   * needs them only for replicas behind a pooler. If it lacks them, monotonic reads go to the primary more often.
-   * Behind a pooler it also reads the catalog and uses Tidemark's tables, if it may. Default: the user of each node.
+   * The database user for Tidemark's internal queries, which read each server's position and the timeline history. It needs
+   * the privileges that `npx --no tidemark grants` prints. The application's user then needs them only for replicas behind a
+   * pooler, although without them monotonic reads go to the primary more often. Behind a pooler, the monitoring user also
+   * reads the catalog and uses Tidemark's tables if it has permission. Default: each server's user.
    */
   readonly monitor?: MonitorOptions
   /**

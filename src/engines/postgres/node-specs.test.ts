@@ -243,7 +243,7 @@ describe('directUrl', () => {
   })
 
   test.each([
-    [{ directUrl: `${ONE},${TWO}` }, /directUrl must list as many servers as its node, which has 1, not 2/],
+    [{ directUrl: `${ONE},${TWO}` }, /directUrl must list as many servers as the address that it belongs to, which has 1, not 2/],
     [{ directUrl: ONE, balanced: true }, /balanced address .* cannot have a directUrl/],
     [{ directUrl: 'mysql://app:s3cret@db-1/shop' }, /^directUrl: .*begins with mysql/],
     [{ directUrl: 'postgres://app:s3cret@db-1:port/shop' }, /^directUrl: .*cannot be parsed/],

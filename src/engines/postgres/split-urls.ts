@@ -18,18 +18,20 @@ export function splitUrls(text: string): string[] {
 
 function checked(url: string): string {
   const scheme = SCHEME.exec(url)?.[1]
-  if (/^["'“‘]/.test(url)) throw new ConfigurationError(`a node's URL cannot be parsed: it begins with a quote; ${ADVICE}`)
+  if (/^["'“‘]/.test(url)) throw new ConfigurationError(`a server's URL cannot be parsed: it begins with a quote; ${ADVICE}`)
   if (/^(host|hostaddr|port|dbname|user|service|server)\s*=/i.test(url))
-    throw new ConfigurationError(`a node's URL cannot be parsed: keywords such as host=… are not read; ${ADVICE}`)
+    throw new ConfigurationError(`a server's URL cannot be parsed: keywords such as host=… are not read; ${ADVICE}`)
   // The driver would take any other text for the name of a database, and the server would quote it in its error.
   if (scheme === undefined && !/^(\/(?!\/)|socket:|postgres(ql)?:)/i.test(url)) throw unreadableUrl()
   if (scheme === undefined) return url
-  if (OTHER_SYSTEMS.test(scheme)) throw new ConfigurationError(`the URL of a node begins with ${scheme}://; ${ADVICE}`)
+  if (OTHER_SYSTEMS.test(scheme)) throw new ConfigurationError(`the URL of a server begins with ${scheme}://; ${ADVICE}`)
   if (showsPassword(url)) throw unreadableUrl()
   return url
 }
 
 /** The error for a connection string that the driver cannot read, or would misread. */
 export function unreadableUrl(): ConfigurationError {
-  return new ConfigurationError(`a node's URL cannot be parsed; ${ADVICE}. In a password, write / as %2F, ? as %3F and # as %23`)
+  return new ConfigurationError(
+    `a server's URL cannot be parsed; ${ADVICE}. In a password, write / as %2F, ? as %3F and # as %23`,
+  )
 }

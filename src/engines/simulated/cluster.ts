@@ -16,7 +16,7 @@ import { Wal } from './wal.js'
 export interface SimulatedClusterOptions extends ServerClusterOptions {
   /** The sizes of the log's pages and segments. Default: 1 kB and 16 kB. */
   readonly geometry?: Geometry
-  /** Makes the servers number their commits, as MySQL does. Default: they have one log, as PostgreSQL has. */
+  /** Makes the servers assign GTIDs to their commits, as MySQL does. Default: they have one log, as PostgreSQL has. */
   readonly numbered?: NumberingOptions | undefined
 }
 
@@ -139,8 +139,8 @@ export class SimulatedCluster extends ServerCluster {
   }
 
   /**
-   * Makes a standby a primary. It keeps everything that it has received, and begins a new timeline. The old primary
-   * goes on running. The other standbys keep their upstream server until you call {@link follow}.
+   * Makes a standby a primary. It keeps everything that it has received, and begins a new timeline. The old primary keeps
+   * running. The other standbys keep their upstream server until you call {@link follow}.
    *
    * The new timeline's number is one more than any server has used: the servers find the used numbers in a log
    * archive that they share. `archive: false`: there is no archive, and the server adds one to the number of its own
@@ -162,7 +162,7 @@ export class SimulatedCluster extends ServerCluster {
     this.server(id).receiver.followServer(upstream)
   }
 
-  /** Cuts the standby off from the log until you call {@link follow}. Meanwhile it cannot tell clients its timeline. */
+  /** Cuts the standby off from the log until you call {@link follow}. Meanwhile it cannot report its timeline. */
   detach(id: string): void {
     this.note('detach', id)
     this.server(id).receiver.followServer(undefined)

@@ -25,8 +25,8 @@ interface Pending {
 }
 
 /**
- * A client's connection to one server. The client may send several requests without waiting, and the server answers
- * them in order. No request has a time-out: a client that stops waiting calls {@link destroy}.
+ * A client's connection to one server. The client may send several requests without waiting, and the server answers them in
+ * order. No request has a timeout: a client that stops waiting calls {@link destroy}.
  */
 export class Connection {
   /** The server at the other end. Only the simulation uses this field, since a real client cannot know the server. */
@@ -34,7 +34,7 @@ export class Connection {
   /** Resolves when the connection is open. Rejects with {@link ConnectionLostError} if that fails. */
   readonly opened: Promise<void>
   broken: Error | undefined
-  /** Called once when the connection breaks, also when no request is under way. */
+  /** Called once when the connection breaks, even if no request is in flight. */
   onBroken: (() => void) | undefined
   readonly #toServer: Channel
   readonly #toClient: Channel
@@ -73,7 +73,7 @@ export class Connection {
     this.#fail(reason)
   }
 
-  /** The connection breaks at both ends at once. All messages under way are lost. */
+  /** The connection breaks at both ends at once. All messages in flight are lost. */
   reset(reason: string): void {
     // If the client has closed the connection already, the message about that is lost as well. The server must still
     // learn of the end.

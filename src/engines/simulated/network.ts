@@ -63,7 +63,7 @@ export class Channel {
     this.#simulation.at(this.#lastArrival, () => this.#arrived(arrive))
   }
 
-  /** All messages under way are lost. */
+  /** All messages in flight are lost. */
   close(): void {
     this.#open = false
     this.#held.length = 0

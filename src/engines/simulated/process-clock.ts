@@ -89,7 +89,7 @@ export class ProcessClock implements Clock {
     this.#rate = checkedRate(rate)
   }
 
-  /** No timer fires for `ms` of the simulation's time, as in a process that was stopped. The clocks go on. */
+  /** No timer fires for `ms` of the simulation's time, as in a process that was stopped. The clocks keep running. */
   stallTimers(ms: number): void {
     this.#stalledUntil = Math.max(this.#stalledUntil, this.#world.now() + ms)
   }

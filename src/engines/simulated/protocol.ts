@@ -151,7 +151,7 @@ export type ServerErrorCode =
   | 'no-stamp'
   | 'not-supported'
 
-/** The server has answered a statement with an error. So it has certainly not carried out the statement. */
+/** The server responded to a statement with an error, so the statement certainly had no effect. */
 export class ServerError extends Error {
   readonly code: ServerErrorCode
   constructor(code: ServerErrorCode, message: string) {

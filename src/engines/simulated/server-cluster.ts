@@ -125,19 +125,19 @@ export abstract class ServerCluster {
     this.server(id).end('down', { lost: true })
   }
 
-  /** The server's host loses its power. Data that is not on disk is lost. Clients are not told, and get no answers. */
+  /** The server's host loses its power. Data that is not on disk is lost. Clients are not notified, and get no responses. */
   powerOff(id: string): void {
     this.note('powerOff', id)
     this.server(id).end('dead', { lost: true })
   }
 
-  /** Stops the server in an orderly way. All data is on disk, and clients are told. */
+  /** Stops the server in an orderly way. All data is on disk, and clients are notified. */
   stop(id: string): void {
     this.note('stop', id)
     this.server(id).end('down', { lost: false })
   }
 
-  /** Switches a server off for good. Its host refuses all connections from now on. */
+  /** Switches a server off permanently. Its host refuses all connections from now on. */
   removeServer(id: string): void {
     this.note('removeServer', id)
     this.server(id).end('down', { lost: true })
@@ -211,8 +211,8 @@ export abstract class ServerCluster {
   }
 
   /**
-   * Breaks all connections from the process `from` to the server `id` at once. Without `id`, breaks those to all
-   * servers. All messages under way are lost.
+   * Breaks all connections from the process `from` to the server `id` at once. Without `id`, breaks those to all servers. All
+   * messages in flight are lost.
    */
   reset(from: string, id?: string): void {
     this.note('reset', from, id ?? '')
@@ -227,7 +227,7 @@ export abstract class ServerCluster {
   }
 
   protected refuseTwice(id: string): void {
-    if (this.servers.has(id)) throw new RangeError(`there is a server "${id}" already`)
+    if (this.servers.has(id)) throw new RangeError(`a server called "${id}" already exists`)
   }
 
   protected note(...fault: readonly string[]): void {

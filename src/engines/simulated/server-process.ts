@@ -28,7 +28,7 @@ export interface ServerTimes {
   /** The time between the execution of a statement and its answer, in ms. */
   readonly serviceMs: readonly [from: number, to: number]
   readonly lockTimeoutMs: number
-  /** How long a standby without a stream from its upstream server waits before it tries again, in ms. */
+  /** How long a standby without a stream from its upstream server waits before it retries, in ms. */
   readonly receiverRetryMs: number
 }
 

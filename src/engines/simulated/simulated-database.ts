@@ -53,8 +53,8 @@ export interface SimulatedEventual {
 }
 
 /**
- * Starts Tidemark in one process of a simulated world. Resolves when Tidemark has asked every node for its position.
- * That takes virtual time, so the simulation must run meanwhile.
+ * Starts Tidemark in one process of a simulated world. Resolves when Tidemark has polled every node. That takes virtual time,
+ * so the simulation must run meanwhile.
  */
 export async function simulatedDatabase(cluster: SimulatedCluster, config: SimulatedDatabaseConfig): Promise<SimulatedDatabase> {
   const db = new SimulatedDatabase(cluster, config)

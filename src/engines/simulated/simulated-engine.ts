@@ -18,9 +18,9 @@ export interface SimulatedEngineOptions {
   readonly maxConnections?: number
   /** How long to wait for a connection, in ms. Default 2 000. */
   readonly connectTimeoutMs?: number
-  /** The time-out of a statement, in ms. Its connection is closed then. Default 5 000. */
+  /** The timeout of a statement, in ms, after which its connection is closed. Default 5 000. */
   readonly statementTimeoutMs?: number
-  /** Whether the process may ask a server which older timelines it continues, and up to which position. Default true. */
+  /** Whether the process has permission to read a server's timeline history. Default true. */
   readonly readsHistory?: boolean
   /** Chooses the primary. Default: the process chooses. */
   readonly authority?: Authority | undefined

@@ -33,7 +33,7 @@ export interface ReadOptions {
 }
 
 export interface WriteOptions extends Omit<ReadOptions, 'ladder' | 'guarantee' | 'onServed'> {
-  /** Which nodes must have applied this write before it counts as done. Default: the policy of the database. */
+  /** Which servers must have applied this write before it counts as done. Default: the policy of the database. */
   readonly writePolicy?: WritePolicy | undefined
   /** Commits as with `synchronous_commit = off`. Default false. */
   readonly asyncCommit?: boolean | undefined

@@ -29,7 +29,7 @@ describe('Simulation', () => {
     again()
     await simulation.run({ isDone: () => count === 10 })
     expect(count).toBe(10)
-    await expect(simulation.run({ maxEvents: 1_000 })).rejects.toThrow('does not come to an end')
+    await expect(simulation.run({ maxEvents: 1_000 })).rejects.toThrow('does not terminate')
     const idle = new Simulation(1)
     await idle.run()
     expect(idle.now()).toBe(0)

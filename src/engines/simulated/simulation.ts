@@ -20,7 +20,7 @@ export interface RunOptions {
   readonly until?: number
   /** Called before every event. The run stops when this returns true. */
   readonly isDone?: () => boolean
-  /** Throws after this many events, since a world that never ends is a defect. Default 50 million. */
+  /** Throws after this many events, because a simulation that never ends has a bug. Default 50 million. */
   readonly maxEvents?: number
 }
 
@@ -107,7 +107,7 @@ export class Simulation {
       try {
         const next = isDone?.() ? undefined : this.#next(until)
         if (next === undefined) over = true
-        else if (left-- <= 0) throw new Error(`more than ${maxEvents} events: this world does not come to an end`)
+        else if (left-- <= 0) throw new Error(`more than ${maxEvents} events: the simulation does not terminate`)
         else this.#happen(next)
       } catch (error) {
         over = true

@@ -19,7 +19,7 @@ export interface TransactionOptions {
   readonly scope?: string | readonly string[] | undefined
   /** Ends the transaction early. */
   readonly signal?: AbortSignal | undefined
-  /** Which nodes must have applied its writes before they count as done. Default: the policy of the database. */
+  /** Which servers must have applied its writes before they count as done. Default: the policy of the database. */
   readonly writePolicy?: WritePolicy | undefined
   /** `synchronous_commit = off` for this transaction. Default false. */
   readonly asyncCommit?: boolean | undefined

@@ -89,7 +89,7 @@ export const MONITOR_OPTIONS: Kinds<MonitorOptions> = {
 }
 
 const TOKEN_STORE = having('a token store', 'raise', 'get')
-export const NODES: Kind = { expected: 'a list of nodes', fits: value => Array.isArray(value) || typeof value === 'string' }
+export const NODES: Kind = { expected: 'a list of servers', fits: value => Array.isArray(value) || typeof value === 'string' }
 
 /** Also checks `monitor` and `store`, whose types and comments are each engine's own. */
 export const SQL_OPTIONS: Kinds<SqlConfig<unknown> & { monitor: unknown; store: unknown }> = {

@@ -9,7 +9,7 @@ export function functionAuthority(ask: (signal: AbortSignal) => Promise<string |
     async ask(signal): Promise<ChosenServer> {
       const name = await ask(signal)
       if (name === undefined) throw new Error('it returned undefined')
-      if (typeof name !== 'string') throw new TypeError(`it returned ${describeValue(name)}, and not the name of a node`)
+      if (typeof name !== 'string') throw new TypeError(`it returned ${describeValue(name)} instead of the name of a server`)
       return { name: describeValue(name), isAt: ({ id }) => id === name }
     },
   }

@@ -58,10 +58,10 @@ export function serversOf<C, P>(config: SqlConfig<Address<C, P>>, addressing: Ad
     addressing,
   )
   if (servers.length > 0) return servers
-  if (hasUndefinedPrimary(config)) throw new ConfigurationError(`no node is configured: ${UNDEFINED_PRIMARY}`)
+  if (hasUndefinedPrimary(config)) throw new ConfigurationError(`no server is configured: ${UNDEFINED_PRIMARY}`)
   const url = `'${addressing.scheme}://…'`
   throw new ConfigurationError(
-    `no node is configured; pass { primary: ${url}, replicas: [${url}] }, or { nodes: […] } to let Tidemark detect the roles`,
+    `no server is configured; pass { primary: ${url}, replicas: [${url}] }, or { nodes: […] } to let Tidemark detect the roles`,
   )
 }
 
@@ -96,7 +96,7 @@ function serversAt<C, P>(address: Address<C, P> | undefined, addressing: Address
   const { scheme, port, poolName } = addressing
   const options = toOptions(address, addressing)
   if (!isObject(options as unknown))
-    throw new ConfigurationError(`a node must be a URL, a ${poolName} or an object of options, not ${typeof options}`)
+    throw new ConfigurationError(`a server must be a URL, a ${poolName} or an object of options, not ${typeof options}`)
   checkOptions('a node', options, {
     url: unquoted({ ...TEXT, expected: `a URL such as ${scheme}://user:password@host:${port}/database` }),
     config: object(`an object of options for ${poolName}`),
@@ -112,7 +112,7 @@ function serversAt<C, P>(address: Address<C, P> | undefined, addressing: Address
   if (given === 0 && 'url' in options) return []
   if (given !== 1) {
     throw new ConfigurationError(
-      `a node needs exactly one of url, config and pool, not ${given}: ${JSON.stringify(name ?? '(unnamed)')}`,
+      `a server needs exactly one of url, config and pool, not ${given}: ${JSON.stringify(name ?? '(unnamed)')}`,
     )
   }
   const text = url ?? ((config && addressing.urlIn(config)) || undefined)
@@ -138,7 +138,7 @@ function withDirectUrls<C, P>(
   const urls = inDirectUrl(() => addressing.splitUrls(directUrl))
   if (urls.length !== servers.length) {
     throw new ConfigurationError(
-      `directUrl must list as many servers as its node, which has ${servers.length}, not ${urls.length}; list them in the same order`,
+      `directUrl must list as many servers as the address that it belongs to, which has ${servers.length}, not ${urls.length}; list them in the same order`,
     )
   }
   return servers.map((server, index) => ({ ...server, directUrl: urls[index] }))
@@ -166,7 +166,7 @@ function named<C, P>(
     const { address, database } = addressing.destinationOf(options)
     const id = options.name ?? unusedName(address, database, names)
     if (names.has(id)) {
-      throw new ConfigurationError(`two nodes are called "${id}"; give them different names with { name: '…' }`)
+      throw new ConfigurationError(`two servers are called "${id}"; give them different names with { name: '…' }`)
     }
     names.add(id)
     const spec = {

@@ -45,7 +45,9 @@ export function splitHosts(url: string): string[] {
   const [addresses, hosts, ports] = [authority.split(','), listOf('host'), listOf('port')]
   const count = hosts.length || addresses.length
   if (ports.length > 1 && ports.length !== count) {
-    throw new ConfigurationError(`a node's URL has ${ports.length} ports for ${count} hosts; give one port, or one for each host`)
+    throw new ConfigurationError(
+      `a server's URL has ${ports.length} ports for ${count} hosts; give one port, or one for each host`,
+    )
   }
   if (count === 1) return [url]
   const others = parameters.filter(each => !/^(host|port)=/.test(each))

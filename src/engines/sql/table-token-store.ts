@@ -19,8 +19,8 @@ import { checkOptions, withDefaults } from '../../core/support/options.js'
 import { tableName } from './table-name.js'
 
 /**
- * Runs one statement on the present primary, in a transaction of its own. The isolation level must be READ COMMITTED:
- * in a stricter one, concurrent changes of one user's position would fail instead of waiting for each other.
+ * Runs one statement on the current primary, in a transaction of its own. The isolation level must be READ COMMITTED: in a
+ * stricter one, concurrent changes of one user's position would fail instead of waiting for each other.
  */
 export type PrimaryQuery = (
   text: string,

@@ -33,8 +33,8 @@ export interface TokenBaggage {
 }
 
 /**
- * Access to the token in the baggage. The HTTP middleware reads tokens from a request's baggage by itself. This
- * function is for the sending side, and for queues.
+ * Carries tokens in OpenTelemetry baggage. The HTTP middleware already reads tokens from a request's baggage, so you need
+ * this function only on the sending side and for queues.
  *
  * Rejects with `MissingPeerError` when `@opentelemetry/api`, an optional peer dependency, is not installed.
  * Without an OpenTelemetry SDK, nothing is carried.

@@ -33,8 +33,8 @@ export interface Services {
    */
   readonly fetch: typeof globalThis.fetch
   /**
-   * Carries tokens through any other HTTP client, as `fetch` above does. `send` gets the headers to add to the
-   * request, and returns the client's answer.
+   * Carries tokens through any other HTTP client, as `fetch` above does. `send` gets the headers to add to the request, and
+   * returns the client's response.
    *
    * ```ts
    * import { betweenServices } from 'tidemark/http'

@@ -8,8 +8,7 @@ import { tokenName } from '../protocol/carrier.js'
 
 export interface CookieOptions {
   /**
-   * The beginning of the cookies' names: `<name>.<suffix>`. Each database needs its own. Default
-   * `tidemark`.
+   * The prefix of the cookies' names: `<name>.<suffix>`. Each database needs its own. Default `tidemark`.
    *
    * Browsers keep a cookie whose name begins with `__Host-` only if it is `Secure`, has the path `/` and no
    * domain. One that begins with `__Secure-` must be `Secure`.
@@ -25,8 +24,8 @@ export interface CookieOptions {
    */
   readonly sameSite?: 'strict' | 'lax' | 'none'
   /**
-   * Whether the cookies get the attribute `Secure`. `auto`: if the request came over TLS, and whenever browsers
-   * would drop the cookie without it. Say `true` behind a proxy that ends TLS. Default `auto`.
+   * Whether the cookies get the attribute `Secure`. `auto`: if the request came over TLS, and whenever browsers would drop
+   * the cookie without it. Set it to `true` behind a proxy that terminates TLS. Default `auto`.
    */
   readonly secure?: 'auto' | boolean
   /**
@@ -35,15 +34,16 @@ export interface CookieOptions {
    */
   readonly partitioned?: boolean
   /**
-   * How long browsers keep the lasting cookies, in seconds. Default 34 560 000 (400 days), the longest that browsers allow.
+   * How long browsers keep the long-lived cookies, in seconds. Default 34 560 000 (400 days), the longest that browsers
+   * allow.
    *
-   * A token is needed until all replicas have applied its position, however long that takes. So these cookies should
-   * live longer than any replica can be behind.
+   * A token is needed until all replicas have applied its position, however long that takes. These cookies should therefore
+   * outlive the longest replication lag.
    */
   readonly maxAgeSeconds?: number
 }
 
-/** Sets a cookie on the response that a framework will make, as `event.cookies.set` of SvelteKit does. */
+/** Sets a cookie on the response that a framework will create, as `event.cookies.set` of SvelteKit does. */
 export type SetCookie = (
   name: string,
   value: string,

@@ -14,8 +14,7 @@ import { findExchange, keepSession, mountAgain, type UserOf } from './request-se
 export interface NodeOptions<R> extends ExchangeOptions {
   /**
    * Returns the ID of the request's authenticated user, as a string or an integer, and not the user object. Put the
-   * middleware after authentication. Default: no user, and then the session
-   * knows only the tokens that the client sent.
+   * middleware after authentication. Default: no user, so the session has only the tokens that the client sent.
    *
    * If the login itself is stored in the database, see docs/recipes/applications.md#logins.
    */

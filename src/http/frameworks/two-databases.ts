@@ -12,7 +12,7 @@ export interface Mounted {
 }
 
 const SHARED_TOKENS =
-  "two databases on different clusters have the same secret and the same cookie.name or header, so each takes the other's tokens for its own. Give each cluster its own secret"
+  "two databases on different clusters have the same secret and the same cookie.name or header, so each mistakes the other's tokens for its own. Give each cluster its own secret"
 const SEPARATE_TOKENS =
   'two database objects lead to the same database, but have different secrets, cookie names or headers, so a read through one can miss a write through the other. Give both the same secret, cookie.name and header'
 

@@ -1,7 +1,10 @@
 /** The Fetch API's `Headers`, or any object with the same methods. */
 export interface HeaderReader {
   get(name: string): string | null
-  /** The names of all headers. Without it, only `Authorization` and the most usual API keys are known as credentials. */
+  /**
+   * The names of all headers. Without this method, only `Authorization` and the most common API key headers are recognized as
+   * credentials.
+   */
   keys?(): Iterable<string>
 }
 export interface HeaderWriter extends HeaderReader {

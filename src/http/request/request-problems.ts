@@ -34,7 +34,7 @@ const WAYS_OUT =
   'Wrap its fetch in withConsistency, or give the middleware the option user and the database a token store, or use commit wait'
 const LINES: Readonly<Record<Problem, string>> = {
   'token-not-returned': `has written, and comes back without the new token. Its reads may miss its own writes. ${WAYS_OUT}. Or give this route guarantee: 'latest'`,
-  'no-token': `has written, and comes back without a token. It sees its writes, but each request asks the primary. ${WAYS_OUT}`,
+  'no-token': `has written, and comes back without a token. It sees its writes, but each request queries the primary. ${WAYS_OUT}`,
   'no-user':
     'has credentials, but the option user has never returned a user. So a second device may miss writes, and a token store has no effect. ' +
     'Mount the middleware after authentication, or call db.currentSession.identify(id) there. Or use withConsistency, or commit wait',

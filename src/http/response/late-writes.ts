@@ -77,7 +77,10 @@ export class LateWrites {
 
   /** The response's headers did not take the token. */
   refused(error: unknown): void {
-    this.#lost(`and its response took no headers (${error})`, 'For a Response with immutable headers, use exchange.respond()')
+    this.#lost(
+      `and its response did not accept headers (${error})`,
+      'For a Response with immutable headers, use exchange.respond()',
+    )
   }
 
   /** The handler has thrown, so the framework makes a response that the token cannot reach. */

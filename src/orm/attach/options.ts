@@ -28,7 +28,7 @@ export interface AttachOptions extends SqlConfig<Address> {
   readonly pool?: object
   /** The token store, as for `tidemark()`. Default: none. */
   readonly store?: TokenStore | ((query: never) => TokenStore)
-  /** The database user for position queries, as for `tidemark()`. Default: the user of each node. */
+  /** The database user for position queries, as for `tidemark()`. Default: each server's user. */
   readonly monitor?: MonitorOptions
   /** The system that decides which server is the primary, as for `tidemark()`. Default: Tidemark detects the primary. */
   readonly authority?: string | object | AuthorityFunction

@@ -53,7 +53,7 @@ export class Balanced {
   readonly #sockets = new Map<BalancedSocket, { readonly startedAt: number; readonly openedAt: number }>()
   #search: AbortController | undefined
   #searchAt = Number.NEGATIVE_INFINITY
-  #failure = 'it is being looked for'
+  #failure = 'the proxy is still connecting'
   /** The server that the last search did not find. The balancer may have dropped it, so its clients reconnect. */
   #notFound: number | undefined
 
@@ -77,7 +77,7 @@ export class Balanced {
       const server = this.#serverAt(startedAt)
       if (server === undefined) {
         this.#lookFor(startedAt)
-        const unknown = unfit(`has no connection of the proxy's own: ${this.#failure}`)
+        const unknown = unfit(`has no monitoring connection: ${this.#failure}`)
         throw this.#notFound === startedAt ? this.#leaving(socket, openedAt, unknown) : unknown
       }
       const { seen } = server
@@ -87,7 +87,7 @@ export class Balanced {
       if (seen.sentAt >= since) {
         if (server.isSlow || clock.now() - since >= waitMs) {
           server.miss(fence)
-          const behind = new Reroute('not-caught-up', new Error("this client's server behind it is not caught up"))
+          const behind = new Reroute('not-caught-up', new Error("this client's server behind the load balancer is not caught up"))
           throw server.isFarBehind ? this.#leaving(socket, openedAt, behind) : behind
         }
         await pause(1)
@@ -165,7 +165,7 @@ export class Balanced {
   async #dialUntil(wanted: number, signal: AbortSignal): Promise<void> {
     const { clock, connectTimeoutMs, dial } = this.#parts
     const spare = new Set<OwnConnection>()
-    this.#failure = 'the balancer has not led there'
+    this.#failure = 'the load balancer has not routed one there'
     for (let dials = 0; dials < DIALS && !this.#servers.has(wanted) && !signal.aborted; dials++) {
       try {
         const connection = dial()
@@ -184,4 +184,5 @@ export class Balanced {
   }
 }
 
-const unfit = (problem: string) => new Reroute('unreachable', new Error(`this client's server behind it ${problem}`))
+const unfit = (problem: string) =>
+  new Reroute('unreachable', new Error(`this client's server behind the load balancer ${problem}`))

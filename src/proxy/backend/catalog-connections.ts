@@ -106,7 +106,7 @@ export class CatalogConnections {
     if (this.#hasWarned) return
     this.#hasWarned = true
     this.#database.warn(
-      `more than ${this.#limit()} further databases are in use at once, so the primary serves more of their reads. If it has room, raise --catalog-connections`,
+      `more than ${this.#limit()} further databases are in use at once, so the primary serves more of their reads. If the server has spare connections, raise --catalog-connections`,
     )
   }
 }

@@ -114,7 +114,7 @@ export class ProxyNode implements EngineNode<SocketLease> {
   }
 
   async locate(): Promise<never> {
-    throw new Error('the proxy cannot read by a quorum')
+    throw new Error('the proxy does not support quorum reads')
   }
 
   cut(lease: SocketLease): void {

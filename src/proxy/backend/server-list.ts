@@ -43,7 +43,7 @@ export class ServerList {
     const tell = (change: string, work: Promise<void>) =>
       work.then(
         () => changes.push(change),
-        error => database.warn(`the list of servers is not followed in one point: ${describeError(error)}`, error),
+        error => database.warn(`a change to the list of servers was not applied: ${describeError(error)}`, error),
       )
     // A server that stays under another address must leave first. It would be refused as a twin.
     for (const { node } of removed) await tell(`${node.id} was removed`, database.removeNode(node.id))
@@ -55,7 +55,7 @@ export class ServerList {
   #check(specs: readonly PostgresNodeSpec[], removed: readonly ProxyNode[]): void {
     const { cluster } = this.#database
     const [before, after] = [this.#specs, specs].map(([first]) => destinationOf(first!.clientConfig, this.#driver).database)
-    if (before !== after) throw new ConfigurationError(`the database of the URLs was ${before}; another one needs a restart`)
+    if (before !== after) throw new ConfigurationError(`the database of the URLs was ${before}; changing it requires a restart`)
     const turned = specs.find(({ id, balanced }) => cluster.nodes.some(node => node.id === id && node.balanced !== balanced))
     if (turned !== undefined)
       throw new ConfigurationError(`${turned.id} cannot change whether it is balanced; remove it, reload, and add it again`)

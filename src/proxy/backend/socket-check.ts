@@ -50,10 +50,11 @@ export class SocketCheck {
     })
     if (rows !== undefined) {
       const [startedAt, isRecovering, processId, user] = rows[0]!
-      if (suffix !== '' && user === login.user + suffix) throw new Error(`${node.id} has taken ${textOf(user)} for another user`)
+      if (suffix !== '' && user === login.user + suffix)
+        throw new Error(`${node.id} has logged in ${textOf(user)} as another user`)
       if (target.balanced === undefined) await this.#compare(target, Number(startedAt), isRecovering === 't', since, signal)
       else if (isRecovering === 't') target.balanced.add(connection, Number(startedAt))
-      else throw new Error(`${node.id} has led to a server that takes writes`)
+      else throw new Error(`${node.id} has led to a server that accepts writes`)
       connection.isPooled = Number(processId) !== connection.server.processId
     }
     if (connection.isPooled) {
@@ -77,7 +78,7 @@ export class SocketCheck {
     await untilAborted(monitor.ask(node), signal)
     const isFresh = (monitor.lastAnswerOf(node)?.sentAt ?? Number.NEGATIVE_INFINITY) >= since
     if (isFresh && isStandby) this.#noteStart(target, known().startedAt)
-    if (!isSame() || (!isFresh && isStandby)) throw new Error(`the monitor does not see the server behind ${node.id}`)
+    if (!isSame() || (!isFresh && isStandby)) throw new Error(`the monitor is connected to a different server behind ${node.id}`)
   }
 
   #noteStart({ node }: ProxyNode, startedAt: number): void {
@@ -98,7 +99,7 @@ export class SocketCheck {
     connection.isPooled = processId !== server.processId || (told ?? processes) === undefined
     if (server.parameters.get('in_hot_standby') !== 'on' && processes?.length !== 0) return
     target.renewProbe()
-    throw new Error(`the monitor does not see the server behind ${target.node.id}`)
+    throw new Error(`the monitor is connected to a different server behind ${target.node.id}`)
   }
 
   #warnOnce(message: string): void {

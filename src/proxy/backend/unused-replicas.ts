@@ -59,7 +59,7 @@ type Counts = ReturnType<typeof countsOf>
 function causeOf({ nodes, primary }: Cluster, start: Counts, now: Counts, failure: string | undefined): string {
   const others = nodes.filter(node => node !== primary)
   if (!others.some(node => isReadable(node, undefined)))
-    return `None is usable: ${others.map(({ id, problem }) => `${id}: ${problem?.reason ?? 'it is no standby'}`).join('; ')}`
+    return `None is usable: ${others.map(({ id, problem }) => `${id}: ${problem?.reason ?? 'it is not a standby'}`).join('; ')}`
   const before = new Map(start.reasons)
   const grown = now.reasons.map(([reason, count]) => [reason, count - (before.get(reason) ?? 0)] as const)
   const [reason] = grown.reduce((most, each) => (each[1] > most[1] ? each : most))

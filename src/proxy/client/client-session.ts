@@ -30,7 +30,7 @@ const STOPPING = new Refusal({ code: '57P01', message: 'terminating connection b
 const LOST_IN_USE = new Refusal({
   code: '08006',
   message: 'the connection to the primary was lost',
-  hint: 'An open transaction is rolled back. A write or a COMMIT without an answer may have taken effect. Connect again.',
+  hint: 'An open transaction is rolled back. A write or a COMMIT that got no response may have taken effect. Reconnect.',
 })
 const LOST_WITH_STATE = new Refusal({
   code: '08006',

@@ -164,7 +164,11 @@ export class ReplicaAnswer implements Receiver {
   }
 
   onOtherColumns(): void {
-    this.failure ??= new Reroute('needs-primary', new Error('the prepared statement has other columns there'), 'replica-failed')
+    this.failure ??= new Reroute(
+      'needs-primary',
+      new Error('the prepared statement has different columns on the replica'),
+      'replica-failed',
+    )
     if (!this.isHeld) this.cut()
   }
 

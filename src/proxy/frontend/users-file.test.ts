@@ -22,7 +22,7 @@ test.each(['ann s3cret', '"ann" s3cret', '"ann" "s3cret', '"ann" "s3cret""', '�
 )
 
 test('another encoding is refused, since its passwords would be wrong', () => {
-  expect(() => parseUsersFile(Buffer.from('"ann" "pä"', 'latin1'), 'users.txt')).toThrow('users.txt is not text in UTF-8')
+  expect(() => parseUsersFile(Buffer.from('"ann" "pä"', 'latin1'), 'users.txt')).toThrow('users.txt is not UTF-8 text')
 })
 
 test.each([

@@ -37,7 +37,7 @@ export function linesOf(bytes: Buffer, fileName: string): string[] {
   const mark = bytes.toString('hex', 0, 2)
   const encoding = mark === 'fffe' ? 'utf-16le' : mark === 'feff' ? 'utf-16be' : 'utf-8'
   if (encoding === 'utf-8' && (!isUtf8(bytes) || bytes.includes(0))) {
-    throw new ConfigurationError(`${fileName} is not text in UTF-8; save it again with that encoding`)
+    throw new ConfigurationError(`${fileName} is not UTF-8 text; save it again with that encoding`)
   }
   return new TextDecoder(encoding)
     .decode(bytes)

@@ -64,7 +64,7 @@ function read(url: string): Destination {
     }
   } catch (error) {
     // The error of a URL that cannot be parsed may quote it, with its password.
-    const reason = error instanceof TypeError || error instanceof URIError ? 'it is no valid URL' : (error as Error).message
+    const reason = error instanceof TypeError || error instanceof URIError ? 'it is not a valid URL' : (error as Error).message
     throw new ConfigurationError(`a server's URL cannot be used: ${reason}`)
   }
 }

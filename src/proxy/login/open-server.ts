@@ -12,7 +12,8 @@ const CANCEL_TIMEOUT_MS = 5_000
 const KEEP_ALIVE_MS = 60_000
 /** For one message of a server's login, and for all its notices together. Further notices are left out. */
 const MAX_BYTES = 1024 * 1024
-const NO_PASSWORD = 'it has no password for it. Put one in the URL, in PGPASSWORD or in --users; .pgpass is not read'
+const NO_PASSWORD =
+  'no password is configured for this user. Put one in the URL, in PGPASSWORD or in --users; .pgpass is not read'
 
 /** What the proxy can show a server for one user. */
 export interface Credential {
@@ -122,12 +123,13 @@ async function request(talk: Conversation, expected?: number): Promise<{ kind: n
   const message = await answer(talk)
   const fields = new Fields(message)
   const kind = message[0] === BACK.authentication ? fields.int32() : undefined
-  if (kind === undefined || kind !== (expected ?? kind)) throw new ProtocolError('the server has broken the order of a login')
+  if (kind === undefined || kind !== (expected ?? kind))
+    throw new ProtocolError('the server sent an unexpected message during the login')
   return { kind, data: fields.text() }
 }
 
 function cannot(user: string, reason: string): Refusal {
-  return new Refusal({ code: '28000', message: `the proxy cannot log in at the server as user "${user}": ${reason}` })
+  return new Refusal({ code: '28000', message: `the proxy cannot log in to the server as user "${user}": ${reason}` })
 }
 
 async function authenticate(talk: Conversation, login: Login, destination: Destination): Promise<void> {

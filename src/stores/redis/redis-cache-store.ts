@@ -32,8 +32,7 @@ return 1
  * A cache store in Redis or Redis Cluster, shared by all processes that use it. Its size is limited by the values' time
  * to live and by Redis' own setting `maxmemory`.
  *
- * Throws `ConfigurationError` when an option cannot work. Methods reject with the client's error, or after
- * `timeoutMs`.
+ * Throws `ConfigurationError` for an invalid option. Methods reject with the client's error, or after `timeoutMs`.
  */
 export function redisCacheStore(options: RedisCacheStoreOptions): CacheStore {
   checkOptions('redisCacheStore()', options, { ...CLIENT_OPTIONS, prefix: TEXT }, 'client')

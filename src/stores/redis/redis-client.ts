@@ -104,6 +104,6 @@ function isUnknownScript(error: unknown): boolean {
 }
 
 function withTimeout<T>(timeoutMs: number, answer: Promise<T>): Promise<T> {
-  const lateError = () => new Error(`Redis gave no answer within ${timeoutMs} ms`)
+  const lateError = () => new Error(`Redis did not respond within ${timeoutMs} ms`)
   return within(systemClock, timeoutMs, () => answer, { lateError, skipsStandstill: true })
 }

@@ -11,8 +11,8 @@ import { CHECK, DROP, FIELD, GET, OLDEST, RAISE, RANGE, SWEEP } from './token-sc
 
 export interface RedisTokenStoreOptions extends RedisClientOptions {
   /**
-   * The beginning of all keys in Redis, without its braces: keys look like `{tidemark:}…`. Each database needs
-   * its own. It must not be empty or contain braces. Default `tidemark:`.
+   * The prefix of all Redis keys, without its braces: keys look like `{tidemark:}…`. Each database needs its own. It must not
+   * be empty or contain braces. Default `tidemark:`.
    *
    * Redis Cluster places a key by the part in braces. So all keys are on one node, where a script can use
    * several of them.
@@ -41,9 +41,9 @@ const SWEPT_BATCHES = 5
 const MIN_TTL_MS = 3_600_000
 
 /**
- * A token store in Redis 5 or newer, shared by all processes that use it. It has one hash for each user, and
- * one sorted set of users by the time when their position was last stored. Both have a TTL, so the `volatile-*`
- * policies can evict them. An expired or evicted user counts as unknown, which is safe: the next read asks the primary.
+ * A token store in Redis 5 or newer, shared by all processes that use it. It has one hash for each user, and one sorted set
+ * of users by the time when their position was last stored. Both have a TTL, so the `volatile-*` policies can evict them. An
+ * expired or evicted user counts as unknown, which is safe: the next read queries the primary's position.
  *
  * ```ts
  * import { createClient } from 'redis'
@@ -54,16 +54,14 @@ const MIN_TTL_MS = 3_600_000
  * const db = await tidemark({ primary, replicas, secret, store: redisTokenStore({ client }) })
  * ```
  *
- * **After a restart or failover of Redis** the last acknowledged writes may be missing. An older position would
- * then pass for the newest. So a user's position counts as unknown unless this server has written it, and has
- * neither restarted nor been a replica since. The scripts ask `INFO` for that. If the user may not run `INFO`, they
- * keep one more key.
+ * **After a restart or failover of Redis** the last acknowledged writes may be missing. An older position would then be
+ * mistaken for the newest, so a user's position counts as unknown unless this server wrote it and has neither restarted nor
+ * been a replica since. The scripts check that with `INFO`. If the user may not run `INFO`, they keep one more key.
  *
  * One case cannot be recognised: a Redis primary that was replaced but still accepts writes. Set
  * `min-replicas-to-write` in Redis, which stops that within seconds.
  *
- * Throws `ConfigurationError` when an option cannot work. Methods reject with the client's error, or after
- * `timeoutMs`.
+ * Throws `ConfigurationError` for an invalid option. Methods reject with the client's error, or after `timeoutMs`.
  */
 export function redisTokenStore(options: RedisTokenStoreOptions): TokenStore {
   checkOptions('redisTokenStore()', options, OPTIONS, 'client')

@@ -17,7 +17,7 @@ export interface Capabilities {
   readonly rebuild: Capability
   /** A test can make another node the primary. Needs `promote` and `isolate` in `ContractCluster`. */
   readonly promotion: Capability
-  /** The engine tells how much of each former primary's log the current primary has: by `Engine.history`, or by GTIDs. */
+  /** The engine reports how much of each former primary's log the current primary has: by `Engine.history`, or by GTIDs. */
   readonly history: Capability
   /** The database can confirm a commit before it is durable. Needs the option `asynchronous` of `ContractClient.write`. */
   readonly asynchronousCommit: Capability
@@ -26,14 +26,11 @@ export interface Capabilities {
    * a log page. Needs `ContractCluster.toBoundary`.
    */
   readonly boundary: Capability
-  /**
-   * A test can make a replica unable to tell which primary's history its log belongs to. Needs `unsay` and `resay` in
-   * `ContractCluster`.
-   */
+  /** A test can make a replica unable to report its timeline. Needs `unsay` and `resay` in `ContractCluster`. */
   readonly unknownPosition: Capability
   /** One address can lead to several servers, as behind a load balancer. Needs `ContractCluster.balanced`. */
   readonly balanced: Capability
-  /** A test can make the answer to a commit get lost. Needs `deafen` and `disconnect` in `ContractCluster`. */
+  /** A test can drop the response to a commit. Needs `deafen` and `disconnect` in `ContractCluster`. */
   readonly lostAnswer: Capability
   /** A test can freeze a node: it accepts connections and never answers. Needs `freeze` and `thaw` in `ContractCluster`. */
   readonly silence: Capability
@@ -97,12 +94,12 @@ export interface ContractCluster<
   promote?(replica: string): Promise<void>
   /** Makes the primary report a position that is not the end of a log record, by writing to its log. */
   toBoundary?(): Promise<void>
-  /** Makes the replica unable to tell which primary's history its log belongs to, until `resay`. */
+  /** Makes the replica unable to report its timeline, until `resay`. */
   unsay?(replica: string): Promise<void>
   resay?(replica: string): Promise<void>
   /** Returns the configuration of one address that leads to all these nodes. New connections go to each in turn. */
   balanced?(nodes: readonly string[]): S
-  /** Drops all answers on the node's current connections. Requests still arrive at the node. */
+  /** Drops all responses on the node's current connections. Requests still arrive at the node. */
   deafen?(node: string): Promise<void>
   /** Breaks the current connections to the node. New connections work normally. */
   disconnect?(node: string): Promise<void>

@@ -39,7 +39,7 @@ function describeOperation(operation: OperationRecord): string {
     ...(asked === undefined ? [] : [`asked ${asked}`]),
     ...(achieved === undefined ? [] : [`achieved ${achieved}`]),
     ...(operation.fromOwnCache === true ? ['from its own cache'] : []),
-    ...(operation.reportsLoss === true ? ['told of a loss'] : []),
+    ...(operation.reportsLoss === true ? ['loss reported'] : []),
     ...(operation.deadlineMs === undefined ? [] : [`deadline ${operation.deadlineMs} ms`]),
   ]
   return `${time(start)}–${end === undefined ? '?' : time(end)} ms  session ${quote(session)}  operation ${id}: ${facts.join('; ')}`

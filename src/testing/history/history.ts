@@ -80,7 +80,7 @@ export class History {
 
   #addOperation(record: OperationRecord): void {
     const { id, status, start, end } = record
-    if (this.#ids.has(id)) throw new Error(`the id ${id} is there twice; ids are unique`)
+    if (this.#ids.has(id)) throw new Error(`the id ${id} appears twice; ids must be unique`)
     if (status === 'ok' && end === undefined)
       throw new Error(`operation ${id} is "ok" and has no "end"; expected when it was answered`)
     if (end !== undefined && !(end >= start)) throw new Error(`operation ${id} ends at ${end}, before its start at ${start}`)

@@ -68,7 +68,7 @@ export class KeyVersions {
   addDeclaration(declaration: VersionRecord): void {
     const version = this.get(declaration.value)
     if (version.declaration !== undefined) {
-      throw new Error(`the version ${quote(version.value)} of ${quote(this.key)} is there twice; expected one record for each`)
+      throw new Error(`the version ${quote(version.value)} of ${quote(this.key)} appears twice; expected one record for each`)
     }
     version.declaration = declaration
     this.#follow(version, declaration.prev)

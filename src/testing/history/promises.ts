@@ -95,7 +95,7 @@ function violationOf(lost: Version, { record }: Operation, read: Operation): Omi
   const final = lost.of.final!
   const looked = `operation ${read.record.id} of that session read ${quote(lost.key)} again`
   return {
-    message: `${byOperation(record)} wrote ${quote(lost.value)}, which was lost; ${looked}, and the session was never told`,
+    message: `${byOperation(record)} wrote ${quote(lost.value)}, which was lost; ${looked}, and the loss was never reported to the session`,
     session: record.session,
     key: lost.key,
     records: [record, read.record, lost.of.finalRecord!],

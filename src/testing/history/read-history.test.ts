@@ -99,7 +99,7 @@ const op = (id: number, other: object): HistoryRecord => ({
 })
 
 test.each<[HistoryRecord[], RegExp]>([
-  [[op(1, {}), op(1, {})], /^record 2: the id 1 is there twice/],
+  [[op(1, {}), op(1, {})], /^record 2: the id 1 appears twice/],
   [
     [op(1, { writes: [['k', 'v']] }), op(2, { writes: [['k', 'v']] })],
     /^record 2: the value "v" of "k" was written before, by operation 1/,

@@ -5,7 +5,7 @@ import { parseRecord } from './parse-record.js'
 import type { HistoryRecord } from './record.js'
 import { printable } from './words.js'
 
-/** The most characters of a line. A longer line is refused before it is read to its end. */
+/** The maximum length of a line, in characters. A longer line is refused before it is read to its end. */
 export const MAX_LINE_LENGTH = 1_048_576
 
 /**

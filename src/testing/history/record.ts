@@ -34,7 +34,7 @@ export interface OperationRecord {
   /** All values that the operation read, in one snapshot. */
   readonly reads?: readonly ReadValue[]
   readonly writes?: readonly WrittenValue[]
-  /** The guarantee that the client asked for. Default `read-your-writes`. */
+  /** The guarantee that the client requested. Default `read-your-writes`. */
   readonly asked?: AskedGuarantee
   /** The guarantee that the answer claims. Default: the value of `asked`. */
   readonly achieved?: AskedGuarantee

@@ -33,7 +33,7 @@ export interface LostWrites {
   readonly total: number
   /** Lost writes that were reported to their session. */
   readonly reported: number
-  /** Lost writes whose session read the key again, and was never told of the loss. */
+  /** Lost writes whose session read the key again without getting a report of the loss. */
   readonly unreported: number
 }
 

@@ -42,7 +42,7 @@ export interface StartMysqlClusterOptions extends StartClusterOptions {
   readonly flavor?: MysqlFlavor | undefined
   /** Whether a replica applies the log with one thread or with four. Both keep the order of commits. Default: `'serial'`. */
   readonly apply?: 'serial' | 'parallel' | undefined
-  /** The time-out of the start. Default: 180000 milliseconds. */
+  /** The timeout for starting the cluster. Default: 180000 milliseconds. */
   readonly startTimeoutMs?: number | undefined
 }
 

@@ -51,7 +51,7 @@ export class LinkConnection {
     for (const flow of this.#flows) flow.changed()
   }
 
-  /** Resets both ends. Data on its way is lost. */
+  /** Resets both ends. Data in flight is lost. */
   destroy(): void {
     for (const flow of this.#flows) flow.stop()
     for (const socket of this.#sockets) if (!socket.destroyed) reset(socket)

@@ -35,7 +35,7 @@ const SETTINGS = {
  * `close()` stops the servers and removes their files. So does the end of this process, even by SIGINT, SIGTERM or SIGHUP. After
  * a SIGKILL, the next `startCluster()` of the same user cleans up. A cluster does not keep the process alive.
  *
- * Good to know:
+ * Keep in mind:
  * - `lag` holds back only commits and what follows them. A sequence's value can appear early: use `pause` to
  *   stop everything.
  * - In a cascade, a replica gets everything that its source has *received*. So only `pauseReceiver` of the

@@ -11,7 +11,7 @@ export interface RegionAddresses {
 }
 
 /**
- * Several regions that take writes. Each has a cluster of its own, and receives the writes of all others. Start them with
+ * Several regions that accept writes. Each has a cluster of its own, and receives the writes of all others. Start them with
  * `startRegions`.
  *
  * Every method that takes the name of a region throws `ConfigurationError` for an unknown name.
@@ -62,7 +62,7 @@ export class Regions<Name extends string = string> {
 
   /**
    * Simulates a network partition between two regions, until `heal`. All data between them are lost, in both directions.
-   * Connections stay open and get no answer, as in a real partition. Each region goes on working for itself.
+   * Connections stay open and get no answer, as in a real partition. Each region keeps working on its own.
    */
   async partition(a: string, b: string): Promise<void> {
     for (const route of this.#network.routes(a, b)) route.break()

@@ -82,14 +82,14 @@ const OPTIONS: Kinds<StartRegionsOptions> = {
 }
 
 /**
- * Starts several regions that take writes. Each is a cluster with a primary and streaming replicas. Each receives the
+ * Starts several regions that accept writes. Each is a cluster with a primary and streaming replicas. Each receives the
  * writes of all others by PostgreSQL's logical replication.
  *
  * PostgreSQL does not resolve conflicts. If two regions insert the same key, the replication between them stops until
  * somebody removes the rows in conflict.
  *
- * The requirements, the cleaning up and the errors are those of `startCluster`. This function also throws the
- * driver's error if `schema` fails, and `ConfigurationError` if `schema` does not create one of the `publications`.
+ * The requirements, cleanup and errors are those of `startCluster`. This function also throws the driver's error if `schema`
+ * fails, and `ConfigurationError` if `schema` does not create one of the `publications`.
  */
 export async function startRegions<Name extends string>(options: StartRegionsOptions<Name>): Promise<Regions<Name>> {
   checkOptions<StartRegionsOptions>('startRegions()', options, OPTIONS, 'regions')

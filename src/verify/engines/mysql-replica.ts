@@ -46,7 +46,7 @@ export async function mysqlReplicaControl(
   } catch (cause) {
     if (!isServerError(cause)) throw cause
     throw new VerifyError(
-      `--inject: this user may not make ${name} lag (${(cause as Error).message}). Run on the primary: GRANT REPLICATION CLIENT, ` +
+      `--inject: this user lacks permission to pause replication on ${name} (${(cause as Error).message}). Run on the primary: GRANT REPLICATION CLIENT, ` +
         'REPLICATION_SLAVE_ADMIN ON *.* TO …; (MariaDB: REPLICA MONITOR, REPLICATION SLAVE ADMIN). ' +
         'Or leave out --inject: then the run relies on the lag that your replicas have.',
       { cause },

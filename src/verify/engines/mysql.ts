@@ -93,7 +93,7 @@ function scratch(table: string): ScratchSql {
       if (errnoOf(error) === NO_DATABASE)
         return 'the run needs a database for its table. Name one in the URLs: mysql://…/database'
       if (!DENIED.includes(errnoOf(error))) return undefined
-      return 'the run needs its own tables, and this user may not create them. Run: GRANT CREATE, DROP, SELECT, INSERT, UPDATE, DELETE ON database.* TO …;'
+      return 'the run needs its own tables, and this user lacks permission to create them. Run: GRANT CREATE, DROP, SELECT, INSERT, UPDATE, DELETE ON database.* TO …;'
     },
     exists: `SELECT 1 FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name = '${table}'`,
     named:

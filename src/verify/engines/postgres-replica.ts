@@ -75,7 +75,7 @@ function checkRights(row: StateRow, name: string): void {
   if (!row.may_pause || !row.may_set || !row.may_see) {
     const user = `"${row.user}"`
     throw new VerifyError(
-      `--inject: the user ${row.user} may not make ${name} lag. Run on the primary, as a superuser: ` +
+      `--inject: the user ${row.user} lacks permission to pause or delay replay on ${name}. Run on the primary, as a superuser: ` +
         `GRANT EXECUTE ON FUNCTION ${FUNCTIONS.join(', ')} TO ${user}; ` +
         `GRANT pg_read_all_settings TO ${user}; ` +
         `GRANT ALTER SYSTEM ON PARAMETER recovery_min_apply_delay TO ${user}; (before PostgreSQL 15 only a superuser may do this). ` +

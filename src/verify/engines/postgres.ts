@@ -60,7 +60,7 @@ function scratch(schema: string): ScratchSql {
     create: `create schema ${schema}; create table ${table} (key text primary key, value text not null, prev text)`,
     whyNotCreated: error =>
       (error as { readonly code?: unknown }).code === INSUFFICIENT_PRIVILEGE
-        ? 'the run needs its own schema, and this user may not create one. Run as the owner of the database: GRANT CREATE ON DATABASE … TO …;'
+        ? 'the run needs its own schema, and this user lacks permission to create one. Run as the owner of the database: GRANT CREATE ON DATABASE … TO …;'
         : undefined,
     exists: `select where to_regclass('${table}') is not null`,
     named: 'select nspname::text as name from pg_namespace where nspname ~ $1 order by 1',

@@ -38,7 +38,7 @@ export class Applications {
   /** The application in this region. Throws if it does not run. */
   of(region: string): Tidemark {
     const db = this.#opened.get(region)
-    if (db === undefined) throw new Error(`the application in ${region} does not run`)
+    if (db === undefined) throw new Error(`the application in ${region} is not running`)
     return db
   }
 

@@ -39,14 +39,14 @@ test('writes are refused until its first answer, with its name and its problem; 
   )
   expect(await failure(save())).toMatchObject({
     code: 'TIDEMARK_NO_PRIMARY',
-    message: expect.stringContaining('the function given as authority names (it has not answered yet: it returned undefined)'),
+    message: expect.stringContaining('the function given as authority names (it has not responded yet: it returned undefined)'),
   })
   expect((await read()).rows).toHaveLength(1)
   expect(db.authority).toMatchObject({ primary: undefined, problem: 'it returned undefined' })
   answer = 'primary'
   await until(() => db.authority?.primary === 'primary', 'it is heard')
   await save()
-  expect(ofAuthority()).toEqual([expect.stringMatching(/Writes are refused until it answers\.$/)])
+  expect(ofAuthority()).toEqual([expect.stringMatching(/Writes are refused until it responds\.$/)])
 })
 
 test('a pool that is used at once waits for the first answer', async () => {
@@ -64,10 +64,10 @@ test('if it names a server that is not a node, no server gets writes, and one wa
       return 'db-9'
     }),
   )
-  const isKnown = /the server that the function given as authority names \("db-9" is not among the reachable nodes/
+  const isKnown = /the server that the function given as authority names \("db-9" is not among the reachable servers/
   expect(await failure(save())).toMatchObject({ code: 'TIDEMARK_NO_PRIMARY', message: expect.stringMatching(isKnown) })
   await until(() => asked >= 3, 'it is asked again')
-  expect(ofAuthority()).toEqual([expect.stringMatching(/"db-9" is not among the reachable nodes.*Add that server/)])
+  expect(ofAuthority()).toEqual([expect.stringMatching(/"db-9" is not among the reachable servers.*Add that server/)])
 })
 
 test.each(['replica-1', 'db-9'])('once it names %s instead, the old primary gets no more writes', async next => {
@@ -102,8 +102,8 @@ describe('what cannot be an authority is told at once, without its password', ()
   test.each([
     ['a number', 5, /authority is 5 without a host; expected 'postgres:/],
     ['nothing', [], /authority is an empty list/],
-    ['no URL', 'db-1:8008/secret', /a URL of authority begins with db-1:/],
-    ['another protocol', 'mysql://a:secret@db', /a URL of authority begins with mysql:/],
+    ['no URL', 'db-1:8008/secret', /an authority URL begins with db-1:/],
+    ['another protocol', 'mysql://a:secret@db', /an authority URL begins with mysql:/],
     ['several addresses', ['postgres://a:secret@a', 'postgres://a:secret@b'], /only Patroni's REST API may have several/],
     ['a password for Patroni', 'http://a:secret@db-1:8008', /needs none for reading/],
   ])('%s', async (_, authority, message) => {

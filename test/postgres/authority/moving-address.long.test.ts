@@ -88,13 +88,13 @@ describe('the servers are listed one by one', () => {
     await cluster.promote('replica-1')
     await until(() => statusOf('replica-1').role === 'primary', 'the promotion is seen')
     expect(await failure(save('too soon'))).toBeInstanceOf(Error)
-    await until(() => warnings.some(message => /Its last answer still applies/.test(message)), 'its silence is told')
+    await until(() => warnings.some(message => /Its last response still applies/.test(message)), 'its silence is told')
     moveTo('replica-1')
     await until(() => isPrimary('replica-1'), 'the address is followed')
     await save('after')
     expect(await bodies('replica-1')).toEqual(['after', 'before'])
     expect(warnings.filter(message => /did not name a usable primary/.test(message))).toEqual([
-      expect.stringMatching(/^127\.0\.0\.1:\d+ did not name a usable primary: .* Its last answer still applies: primary\.$/),
+      expect.stringMatching(/^127\.0\.0\.1:\d+ did not name a usable primary: .* Its last response still applies: primary\.$/),
     ])
   })
 })

@@ -134,7 +134,7 @@ describe('while the process was idle', () => {
     db = await open(['primary', 'replica-1'])
     await isIdle()
     await cluster.query('replica-1', 'SELECT pg_promote()')
-    const both = /primary \(timeline 1\) and replica-1 \(timeline 2\) take writes, and no standby follows either/
+    const both = /primary \(timeline 1\) and replica-1 \(timeline 2\) accept writes, and no standby follows either/
     expect(await failure(save('lost'))).toMatchObject({ code: 'TIDEMARK_NO_PRIMARY', message: expect.stringMatching(both) })
     db.usePrimary('replica-1')
     await until(() => db.status()[1]!.usable, 'the operator has decided')

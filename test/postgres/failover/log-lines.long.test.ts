@@ -61,7 +61,7 @@ test('a standby is promoted by mistake', async () => {
   await aMinute()
   expect(log).toEqual([
     'warn: shop: replica-1 is a stray: it was promoted (timeline 2) while the primary primary kept running (split brain), and receives no queries. ' +
-      'Rebuild it as a standby. If it is to be the primary, run: npx --no tidemark use-primary NAME URL…',
+      'Rebuild it as a standby. If it should be the primary, run: npx --no tidemark use-primary NAME URL…',
   ])
 })
 
@@ -81,7 +81,7 @@ test('a failover loses writes', async () => {
   await aMinute()
   expect(log).toEqual([
     'warn: shop: replica-1 is the primary now, after primary',
-    'warn: shop: 3 sessions may have lost writes in the failover to replica-1: their users do not see these writes any more. ' +
+    'warn: shop: 3 sessions may have lost writes in the failover to replica-1: their users no longer see these writes. ' +
       'Keep the disk of the old primary: it may still have them.',
     expect.stringMatching(
       /^warn: shop: primary could not be used for 30 s: other servers take its reads\. Repair it, or remove it\. Reason: .*ECONNREFUSED/,

@@ -108,7 +108,7 @@ test('a second primary of the same history gets nothing; a process that starts t
   await db.close()
   db = await openDatabase(cluster)
   await expect(db.pool.query(SAVE, ['x'])).rejects.toThrow(
-    /primary \(timeline 1\) and replica-1 \(timeline 1\) take writes, and no standby follows either/,
+    /primary \(timeline 1\) and replica-1 \(timeline 1\) accept writes, and no standby follows either/,
   )
 })
 

@@ -152,17 +152,17 @@ test('without a decision, and without a standby that follows either server, writ
   await cluster.stop('replica-2')
   await cluster.query('replica-1', 'SELECT pg_promote()')
   db = await open()
-  const both = /primary \(timeline 1\) and replica-1 \(timeline 2\) take writes, and no standby follows either/
+  const both = /primary \(timeline 1\) and replica-1 \(timeline 2\) accept writes, and no standby follows either/
   expect(warnings).toContainEqual(expect.stringMatching(both))
   expect(await failure(save('lost'))).toMatchObject({ code: 'TIDEMARK_NO_PRIMARY', message: expect.stringMatching(both) })
-  expect(() => db.usePrimary('nobody')).toThrow('no node "nobody"; the nodes are primary, replica-1, replica-2')
+  expect(() => db.usePrimary('nobody')).toThrow('no server "nobody"; the servers are primary, replica-1, replica-2')
   db.usePrimary('primary')
   await save('after')
   expect([await bodies('primary'), await bodies('replica-1')]).toEqual([['after'], []])
   // The operator's choice stays, even while that server takes no writes.
   db.usePrimary('replica-2')
   expect(await failure(save('lost'))).toMatchObject({
-    message: expect.stringMatching(/replica-2 was chosen as the primary, and/),
+    message: expect.stringMatching(/replica-2 was chosen as the primary, but/),
   })
 })
 

@@ -38,7 +38,7 @@ test('a replica that joins is used, and one that leaves is not; an impossible ch
     await expect(db.addNode(addressOf('replica-2'))).rejects.toThrow('already')
     await expect(db.addNode({ ...addressOf('replica-2'), name: 'again' })).rejects.toThrow('two addresses of the same server')
     await expect(db.removeNode('primary')).rejects.toThrow('is the primary')
-    await expect(db.removeNode('nobody')).rejects.toThrow('no node "nobody"')
+    await expect(db.removeNode('nobody')).rejects.toThrow('no server "nobody"')
     expect(names(db)).toEqual(['primary', 'replica-1', 'replica-2'])
 
     served.clear()
@@ -55,9 +55,9 @@ test('a policy of one write that cannot work is refused before anything is sent'
   const db = await some(['primary', 'replica-1'])
   try {
     const writePolicy = appliedOn('nowhere')
-    await expect(db.session().query(SAVE, [9], { writePolicy })).rejects.toThrow('names neither a node')
+    await expect(db.session().query(SAVE, [9], { writePolicy })).rejects.toThrow('names neither a server')
     const inside = db.session().transaction(transaction => transaction.query(SAVE, [9]), { writePolicy })
-    await expect(inside).rejects.toThrow('names neither a node')
+    await expect(inside).rejects.toThrow('names neither a server')
     expect(await cluster.query('primary', 'SELECT FROM notes WHERE n = 9')).toEqual([])
   } finally {
     await db.close()
@@ -67,8 +67,8 @@ test('a policy of one write that cannot work is refused before anything is sent'
 test('a new node is refused if fixed quorums would no longer overlap, with the numbers; a majority grows with the cluster', async () => {
   const fixed = await some(['primary', 'replica-1'], { ladder: [quorum(1), primary()], writePolicy: quorum(2) })
   try {
-    await expect(fixed.addNode(addressOf('replica-2'))).rejects.toThrow(/acknowledged by 2 .* 1 of 3 nodes/)
-    await expect(fixed.removeNode('replica-1')).rejects.toThrow('a quorum of 2 can never be reached: there are 1 nodes')
+    await expect(fixed.addNode(addressOf('replica-2'))).rejects.toThrow(/acknowledged by 2 .* 1 of 3 servers/)
+    await expect(fixed.removeNode('replica-1')).rejects.toThrow('a quorum of 2 can never be reached: there are 1 servers')
     expect(names(fixed)).toEqual(['primary', 'replica-1'])
   } finally {
     await fixed.close()
@@ -76,7 +76,7 @@ test('a new node is refused if fixed quorums would no longer overlap, with the n
   // Earlier writes were acknowledged by two nodes. With three nodes, a read of one node may ask neither of them.
   const all = await some(['primary', 'replica-1'], { ladder: [quorum(1), primary()], writePolicy: appliedOn('all') })
   try {
-    await expect(all.addNode(addressOf('replica-2'))).rejects.toThrow(/acknowledged by 2 .* 1 of 3 nodes/)
+    await expect(all.addNode(addressOf('replica-2'))).rejects.toThrow(/acknowledged by 2 .* 1 of 3 servers/)
   } finally {
     await all.close()
   }

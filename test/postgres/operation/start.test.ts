@@ -36,6 +36,6 @@ test('a server that wakes from sleep is waited for', async () => {
 
 test('a server that stays silent is asked five times', async () => {
   const { config, seen } = await sleepyPrimary(Number.POSITIVE_INFINITY)
-  await expect(tidemark({ ...config, pollTimeoutMs: 200 })).rejects.toThrow(/no node can be used.*did not answer in time/)
+  await expect(tidemark({ ...config, pollTimeoutMs: 200 })).rejects.toThrow(/no server can be used.*did not answer in time/)
   await expect.poll(() => seen.connections).toBe(5)
 })

@@ -242,21 +242,21 @@ describe('a wrong configuration gives an error with the problem and the fix', ()
       (error: unknown) => error as Error,
     )
   const cases: Record<string, [() => Parameters<typeof tidemark>[0], RegExp]> = {
-    'no node': [() => ({}), /no node is configured.*primary/],
+    'no node': [() => ({}), /no server is configured.*primary/],
     'a URL that is none': [() => ({ primary: 'db-1:5432' }), /URL.*expected something like postgres:/],
     'a URL of something else': [() => ({ primary: 'mysql://db-1/app' }), /mysql.*expected something like postgres:/],
     'a host that does not exist': [
       () => ({ primary: 'postgres://app@no-such-host.invalid/app' }),
-      /no node can be used.*no-such-host/,
+      /no server can be used.*no-such-host/,
     ],
-    'a port where nobody listens': [() => ({ primary: 'postgres://app@127.0.0.1:1/app' }), /no node can be used.*ECONNREFUSED/],
+    'a port where nobody listens': [() => ({ primary: 'postgres://app@127.0.0.1:1/app' }), /no server can be used.*ECONNREFUSED/],
     'a wrong password': [
       () => ({ primary: cluster.url('primary').replace(/:[^:@]*@/, ':wrong@') }),
       /password authentication failed/,
     ],
     'one name for two nodes': [
       () => ({ nodes: ['primary', 'replica-1'].map(node => ({ name: 'db', url: cluster.url(node) })) }),
-      /two nodes are called "db"; give them different names/,
+      /two servers are called "db"; give them different names/,
     ],
     'no secret in production': [
       () => {

@@ -70,7 +70,7 @@ describe('the outcome says what was achieved', () => {
       .catch((reason: unknown) => reason)) as NotServedError
     expect(error).toBeInstanceOf(NotServedError)
     expect(error.required).toBe(session.history.writes.toString())
-    expect(error.nodes.join()).toMatch(/replica-1: replica, at \d+\/1@\d+/)
+    expect(error.nodes.join()).toMatch(/replica-1: replica, at \w+\/\w+, timeline 1/)
   })
 
   test('a wait ends well when the replica catches up within the budget', async () => {

@@ -381,7 +381,7 @@ describe('appliedOn', () => {
   test('a place that is not there is refused at the start', async () => {
     const error = await openWaiting(cluster, { writePolicy: appliedOn('replica-9') }).catch((reason: unknown) => reason)
     expect(error).toMatchObject({ code: 'TIDEMARK_CONFIGURATION' })
-    expect((error as Error).message).toContain('names neither a node (primary, replica-1, replica-2) nor a region')
+    expect((error as Error).message).toContain('names neither a server (primary, replica-1, replica-2) nor a region')
   })
 })
 

@@ -114,7 +114,7 @@ describe('quorums of the router', () => {
   test('w + r ≤ n is refused at the start, with the numbers; if it is allowed explicitly, its reads are eventual', async () => {
     const error = await openWaiting(cluster, { ladder: [quorum(2)] }).catch((reason: unknown) => reason)
     expect(error).toMatchObject({ code: 'TIDEMARK_CONFIGURATION' })
-    expect((error as Error).message).toContain('acknowledged by 1 and reads ask 2 of 3 nodes, and 1 + 2 is not more than 3')
+    expect((error as Error).message).toContain('acknowledged by 1 and reads query 2 of 3 servers, and 1 + 2 is not more than 3')
     // A ladder of one session comes later, and is refused all the same.
     await using({}, async db => {
       const own = db.session(undefined, { ladder: [quorum(2)] })
@@ -141,7 +141,7 @@ describe('quorums of the router', () => {
     }
     await using(config, async () => {
       expect(warnings).toEqual([
-        expect.stringContaining("waits for 2 nodes, and the primary's synchronous_standby_names = '' for 1"),
+        expect.stringContaining("waits for 2 servers, and the primary's synchronous_standby_names = '' for 1"),
       ])
     })
   })

@@ -66,7 +66,7 @@ export function judgeJourneys(scores: readonly Score<PolicyName>[]): Verdict {
     return { kind: 'failed', text }
   }
   if (tidemark.ownReads === 0 || nearest.violations === 0) {
-    const text = `Nothing is proved: the nearest replica missed ${nearest.violations} of ${nearest.ownReads} own reads.`
+    const text = `Inconclusive: the nearest replica missed ${nearest.violations} of ${nearest.ownReads} own reads.`
     return { kind: 'inconclusive', text }
   }
   const local = Math.round((100 * tidemark.localReads) / tidemark.reads)

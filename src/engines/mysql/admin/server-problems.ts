@@ -95,7 +95,7 @@ function problemsOf(facts: ServerFacts, status: ServerStatus, hasPrimary: boolea
   if (isPrimary && !status.usable && hasPrimary) return [secondWriter(status, ADVICE)]
   const refusal = refusalOf(facts.row, { isPrimary, group: facts.settings })
   if (refusal !== undefined) {
-    const [found = '', advice = 'use it as the only node'] = refusal.split('. ')
+    const [found = '', advice = 'use it as the only server'] = refusal.split('. ')
     return [warning(found, isPrimary ? 'the primary serves every read' : 'this replica serves no reads', advice)]
   }
   return [

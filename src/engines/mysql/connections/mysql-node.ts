@@ -310,4 +310,4 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
   }
 }
 
-const TURNED_AWAY = "does not let the monitor connect, so it is asked for its position through the application's pool."
+const TURNED_AWAY = "does not let the monitor connect, so its position is queried through the application's pool."

@@ -26,7 +26,8 @@ const MULTI_STATEMENTS = 0x1_0000
  */
 export function asDriver(pool: Pool): PoolAsDriver {
   const routed: unknown = pool
-  if (!(routed instanceof RoutedPool)) throw new ConfigurationError('asDriver() got no pool of tidemark/mysql; expected db.pool')
+  if (!(routed instanceof RoutedPool))
+    throw new ConfigurationError('asDriver() needs a pool from tidemark/mysql; expected db.pool')
   const forLibrary = (options: ConnectionOptions = {}) => {
     const own = routed.fork()
     const config = own.config.connectionConfig

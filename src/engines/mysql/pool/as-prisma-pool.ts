@@ -50,7 +50,7 @@ const TYPES: Readonly<Record<number, string>> = Object.fromEntries([
 export function asPrismaPool<MariadbPool = never>(pool: Pool): MariadbPool {
   const routed: unknown = pool
   if (!(routed instanceof RoutedPool))
-    throw new ConfigurationError('asPrismaPool() got no pool of tidemark/mysql; expected db.pool')
+    throw new ConfigurationError('asPrismaPool() needs a pool from tidemark/mysql; expected db.pool')
   if (!((routed.config.connectionConfig as { clientFlags: number }).clientFlags & FOUND_ROWS)) {
     throw new ConfigurationError(
       "Prisma counts the rows that an UPDATE finds. Remove flags: ['-FOUND_ROWS'] from the option pool",

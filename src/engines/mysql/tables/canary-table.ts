@@ -16,7 +16,7 @@ export function canaryTable(table: string): CanaryTable {
     numberIn: result => Number(Object.values((result as [object[]])[0][0] ?? [0])[0]),
     isMissing: isMissingTable,
     advice: error =>
-      `the canary could not set up its table ${name} (${(error as Error)?.message}), and tries again. Without the privilege CREATE, ` +
+      `the canary could not set up its table ${name} (${(error as Error)?.message}), and will retry. Without the CREATE privilege, ` +
       `run this as another user:\n${create};\nGRANT SELECT, INSERT, DELETE ON ${name} TO <the application's user>;`,
   }
 }

@@ -72,14 +72,14 @@ export function authorityUrls(authority: string | readonly string[]): readonly s
 
 /** Checks a URL, and splits its list of hosts. The error messages never quote the URL, since it may hold a password. */
 function checkedUrls(url: unknown): readonly string[] {
-  const unreadable = new ConfigurationError(`a URL of authority cannot be parsed; ${EXPECTED}`)
+  const unreadable = new ConfigurationError(`an authority URL cannot be parsed; ${EXPECTED}`)
   if (typeof url !== 'string') throw unreadable
   if (HTTP.test(url) && URL.canParse(url)) return [url]
   try {
     return splitUrls(url)
   } catch {
     throw URL.canParse(url)
-      ? new ConfigurationError(`a URL of authority begins with ${new URL(url).protocol}//; ${EXPECTED}`)
+      ? new ConfigurationError(`an authority URL begins with ${new URL(url).protocol}//; ${EXPECTED}`)
       : unreadable
   }
 }

@@ -138,8 +138,8 @@ export class Identifier {
 
     this.#hasWarned = true
     this.warn(
-      `${this.#node.id} serves no reads: behind a pooler, the user "${user}" needs the same privileges as the user of the ` +
-        `option monitor. On the primary, run the SQL that this prints: npx --no tidemark grants ${user}`,
+      `${this.#node.id} serves no reads: behind a pooler, the user "${user}" needs the same privileges as the ` +
+        `monitoring user. On the primary, run the SQL that this prints: npx --no tidemark grants ${user}`,
     )
   }
 

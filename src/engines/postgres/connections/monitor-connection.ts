@@ -28,7 +28,7 @@ export interface Monitoring {
 /** The function that gives the monitor's password has failed. The server itself may be well. */
 export class MonitorPasswordError extends Error {
   constructor(cause: unknown) {
-    super(`the function for the password failed: ${cause instanceof Error ? cause.message : String(cause)}`, { cause })
+    super(`the password function failed: ${cause instanceof Error ? cause.message : String(cause)}`, { cause })
   }
 }
 

@@ -73,7 +73,7 @@ export class Prober {
       const seen = (await this.#askPool(error, deadline)) ?? this.#answeredSince(startedAt) ?? this.#aliveBy(error, startedAt)
       if (seen === undefined) throw error
       if (!(error instanceof LateError)) {
-        node.limitation = `does not let the monitor connect, so it is asked for its position through the application's pool. Reason: ${(error as Error)?.message}`
+        node.limitation = `does not let the monitor connect, so its position is queried through the application's pool. Reason: ${(error as Error)?.message}`
       }
       return seen
     }

@@ -79,7 +79,7 @@ export class TableLog {
   async #begin(lease: OwnLease, from: bigint, { xmax, running }: Snapshot): Promise<LogAnswer> {
     const { row, seen } = await this.#ask<BeginningRow>(lease, 'tidemark_log_begin', BEGINNING, '')
     if (!row.may_read)
-      throw new Error('the user lacks the privilege: run on the primary what `npx --no tidemark grants --tables` prints')
+      throw new Error('the user lacks the privilege: on the primary, run the SQL that `npx --no tidemark grants --tables` prints')
     if (row.has_other_storage) throw new Error(OTHER_STORAGE)
     const unlisted = (3 + Number(row.age) - xmax) | 0
     if (unlisted < 0 || unlisted > MAX_OPEN) throw new Error('too many transactions are open')
@@ -143,7 +143,7 @@ export class TableLog {
   }
 }
 
-const OTHER_STORAGE = 'the database has another access method for tables than heap'
+const OTHER_STORAGE = 'the database has a table access method other than heap'
 
 /** A snapshot, with the 32-bit transaction ids of the log. */
 interface Snapshot {

@@ -16,45 +16,44 @@ import { RoutedClient } from './routed-client.js'
 type ConnectCallback = (error: Error | undefined, client: unknown, release: Release) => void
 
 /**
- * Takes the place of a `pg.Pool`, with `instanceof`, promises and callbacks, events and counts. For the main differences,
- * such as the reset of a connection at its release, see docs/limits.md#the-pool.
+ * A drop-in replacement for `pg.Pool`, including `instanceof`, promises, callbacks, events and counts. For the main
+ * differences, such as resetting a connection on release, see docs/limits.md#the-pool.
  *
- * It has no connections of its own: each node has a pool behind it. Its counts and events are those of these pools together,
- * and its `options` are those of the primary's pool.
+ * It has no connections of its own, because each server has its own pool. Its counts and events cover all of those pools, and
+ * its `options` are those of the primary's pool.
  *
- * `connect()` gives one of two kinds of clients:
+ * `connect()` returns one of two kinds of client:
  *
- * - With one node only, or where `db.pool` sends every read to the primary: a connection to the primary, as a plain
- *   pool does.
- * - Otherwise: a client that gets a connection of its own only when a statement needs that. So its reads can go to
- *   replicas. Except with `latest`, they work while there is no primary. If no node at all can be used, it tries the
- *   primary at once.
+ * - With a single server, or when `db.pool` sends every read to the primary, it returns a connection to the primary, as a
+ *   plain pool does.
+ * - Otherwise it returns a client that holds a connection only once a statement needs one, so its reads can go to replicas.
+ *   Except with `latest`, those reads also work while there is no primary. If no server is usable, `connect()` tries the
+ *   primary immediately.
  *
  * **Differences in connections**
  *
- * - In a session with replicas, `connect()` opens no connection. Until the client keeps one, it gets
- *   no notices, notifications or `error` events.
- * - Until a client keeps a connection to the primary, its `processID` is a virtual PID. Send
- *   `SELECT pg_cancel_backend($1)` with it through Tidemark or a `new pool.Client()`, in the same process. Other
- *   connections and `pg_stat_activity` do not know it.
- * - `max` counts for each server. With `max: 1`, the callers of one pool object go one after the
- *   other, so a read that waits for a replica holds up everybody.
- * - Tidemark opens connections of its own beside the pools. A patch of
- *   `pg.Client` applies to them, too.
- * - With replicas, a connection stays open after an SQL error in `pool.query()`. `pg` closes it.
- * - Tidemark checks each new connection, and refuses a server that does not answer like PostgreSQL.
+ * - In a session with replicas, `connect()` opens no connection. Until the client holds one, it receives no notices,
+ *   notifications or `error` events.
+ * - Until a client holds a connection to the primary, its `processID` is a virtual PID. You can pass it to
+ *   `SELECT pg_cancel_backend($1)` through Tidemark or a `new pool.Client()` in the same process, but other connections and
+ *   `pg_stat_activity` do not recognize it.
+ * - `max` applies per server. With `max: 1`, the callers of one pool object run sequentially, so a read that waits for a
+ *   replica delays all of them.
+ * - Tidemark opens internal connections in addition to the pools. Patches to `pg.Client` also apply to them.
+ * - With replicas, a connection stays open after an SQL error in `pool.query()`, whereas `pg` closes it.
+ * - Tidemark checks each new connection, and rejects a server that does not respond like PostgreSQL.
  * - The next caller waits for a connection's reset, or gets a new connection after 50 ms.
- * - With `allowExitOnIdle`, the process may end up to a second later.
+ * - With `allowExitOnIdle`, the process may exit up to a second later.
  *
  * **Differences in events and properties**
  *
- * - Counts, and the events `connect` and `remove`, cover the pools of all servers. The events
- *   come only on `db.pool` and `db.eventual.pool`.
+ * - Counts, and the events `connect` and `remove`, cover the pools of all servers. The events are emitted only on `db.pool`
+ *   and `db.eventual.pool`.
  * - `error` is emitted only for the primary's idle connections, and not at all with `failoverWaitMs`.
- * - `options` are those of the current primary's pool. So they change with a failover.
- * - Callbacks and a client's events run in their caller's session. Reads in a `notification` listener see
- *   the commit that has notified.
- * - `error` events without a listener are dropped. They never end the process.
+ * - `options` are those of the current primary's pool, so they change after a failover.
+ * - Callbacks and a client's events run in their caller's session. Reads in a `notification` listener see the commit that
+ *   sent the notification.
+ * - `error` events without a listener are dropped, and never crash the process.
  * - Your own `client.emit('error', …)` does not reach the pool. Close a client with `release(true)`.
  * - `db.pool.end()` closes the database object. `session.pool.end()` closes only that pool object.
  *
@@ -63,13 +62,13 @@ type ConnectCallback = (error: Error | undefined, client: unknown, release: Rele
  * - In a session, most single writes are followed by `BEGIN`, `COMMIT` and a query for the commit's
  *   LSN, in one request. You see them in the server's log and in `pg_stat_statements`.
  * - A commit belongs to the sessions that were current when its statements were sent.
- * - `release(true)` and `end()` fail a client's unfinished statements. If the client keeps no
- *   connection yet, its read goes on running on the server. With replicas, `end()` on a member of the
- *   pool's private list of clients lets a statement of `pool.query()` finish.
- * - `setTypeParser` of a client works until its release.
- * - The driver's pipeline mode refuses the option `rows` of a query (portals in parts). Use a cursor.
- * - `query_timeout` also cancels the statement on the server. Roll an open
- *   transaction back. The time-out of a cursor, a stream or a `Query` object closes the connection.
+ * - `release(true)` and `end()` fail a client's unfinished statements. If the client holds no connection yet, its read keeps
+ *   running on the server. With replicas, `end()` on a member of the pool's private list of clients lets a statement of
+ *   `pool.query()` finish.
+ * - A client's `setTypeParser` applies until the client is released.
+ * - The driver's pipeline mode rejects a query's `rows` option, which fetches a portal in batches. Use a cursor instead.
+ * - `query_timeout` also cancels the statement on the server, so you must roll back an open transaction afterwards. A timeout
+ *   of a cursor, a stream or a `Query` object closes the connection.
  */
 export type RoutedPool = pg.Pool
 

@@ -48,7 +48,7 @@ export async function checkRegions(database: Database<Lease, PostgresNodeSpec, P
   }
   for (const { name } of (await ask<Subscription>(SUBSCRIPTIONS)).filter(lacksPositions)) {
     database.warn(
-      `the subscription ${name} brings rows of another region, but not the table tidemark_regions. So reads may miss writes of that region. One subscription must bring both: see docs/advanced/regions.md`,
+      `the subscription ${name} replicates rows from another region, but not the table tidemark_regions, so reads may miss writes from that region. One subscription must replicate both: see docs/advanced/regions.md`,
     )
   }
   const [unruled] = regions >= NEEDS_RULE ? await ask<WithoutRule>(WITHOUT_RULE) : []

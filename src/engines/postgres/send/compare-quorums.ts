@@ -21,7 +21,7 @@ export async function compareQuorums(database: Database<Lease, PostgresNodeSpec,
     const waitsFor = standbysWaitedFor(names) + 1
     if (waitsFor === needed) return
     database.warn(
-      `the write policy ${writePolicy?.name} waits for ${needed} nodes, and the primary's synchronous_standby_names = '${names}' for ${waitsFor}, itself included. ` +
+      `the write policy ${writePolicy?.name} waits for ${needed} servers, and the primary's synchronous_standby_names = '${names}' for ${waitsFor}, itself included. ` +
         (waitsFor < needed
           ? 'An acknowledged write may then be lost in a failover. '
           : 'Commits then wait longer than needed. ') +

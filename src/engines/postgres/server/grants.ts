@@ -54,7 +54,7 @@ const ROLES = `-- Nobody can log in as these roles. The first owns the function,
   IF has_function_privilege('pg_read_file(text)', 'EXECUTE WITH GRANT OPTION') THEN
     GRANT EXECUTE ON FUNCTION pg_read_file(text) TO ${OWNER};
   ELSIF NOT has_function_privilege('${OWNER}', 'pg_read_file(text)', 'EXECUTE') THEN
-    RAISE NOTICE 'Only a superuser can let Tidemark read what a failover has kept. All else works, but after a failover Tidemark may report writes as possibly lost that are not lost.';
+    RAISE NOTICE 'Only a superuser can let Tidemark read the timeline history. Everything else works, but after a failover Tidemark may report intact writes as possibly lost.';
   END IF;
   -- An administrator who is no superuser must be a member of the owner, until the end of this statement.
   joins := NOT pg_has_role('${OWNER}', 'USAGE');

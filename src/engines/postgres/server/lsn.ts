@@ -3,6 +3,8 @@
  * (PostgreSQL manual, "pg_lsn Type"). They are bigints here, since a double loses bits beyond 2^53.
  */
 
+export { formatLsn } from '../../../core/position/readable-position.js'
+
 const LSN = /^([0-9A-Fa-f]{1,8})\/([0-9A-Fa-f]{1,8})$/
 /**
  * The sizes of the headers in the log, in bytes. Each page begins with a short header, and the first page of a
@@ -12,18 +14,13 @@ const SHORT_PAGE_HEADER = 24n
 const LONG_PAGE_HEADER = 40n
 
 /**
- * Parses an LSN such as `16/B374D848`. Throws `SyntaxError` for any other text, so that no broken text passes for a
- * position.
+ * Parses an LSN such as `16/B374D848`. Throws `SyntaxError` for any other text, so that malformed input is never mistaken for
+ * a position.
  */
 export function parseLsn(text: string): bigint {
   const match = LSN.exec(text)
   if (match === null) throw new SyntaxError(`not a PostgreSQL LSN: ${JSON.stringify(text)}`)
   return (BigInt(Number.parseInt(match[1]!, 16)) << 32n) | BigInt(Number.parseInt(match[2]!, 16))
-}
-
-/** Writes an LSN as PostgreSQL does, such as `16/B374D848`. */
-export function formatLsn(lsn: bigint): string {
-  return `${(lsn >> 32n).toString(16).toUpperCase()}/${(lsn & 0xffff_ffffn).toString(16).toUpperCase()}`
 }
 
 export interface WalGeometry {
@@ -34,12 +31,11 @@ export interface WalGeometry {
 }
 
 /**
- * Rounds the answer of `pg_current_wal_insert_lsn()` down to the end of the last record.
+ * Rounds the result of `pg_current_wal_insert_lsn()` down to the end of the last record.
  *
- * That function tells where the *next* record will begin. At a page boundary, that is behind the header of the new
- * page: 24 bytes past the last record, or 40 at the start of a segment. But a standby's replay position is the end of
- * the last record. If the system then falls idle, no standby would ever reach the unrounded position, and reads would
- * wait in vain.
+ * That function returns where the *next* record will begin. At a page boundary, that is after the header of the new page: 24
+ * bytes past the last record, or 40 at the start of a segment. But a standby's replay position is the end of the last record.
+ * If the system then falls idle, no standby would ever reach the unrounded position, and reads would wait in vain.
  *
  * The rounding is exact. No record ends 24 bytes into a page, since a continued record has at least 8 bytes there.
  * Nor does one end 40 bytes into a segment.

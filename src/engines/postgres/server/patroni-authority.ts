@@ -45,7 +45,7 @@ interface Roster {
  */
 export function patroniAuthority(urls: readonly URL[], clock: Clock): Authority {
   if (urls.some(({ username, password }) => username !== '' || password !== '')) {
-    throw new ConfigurationError("a URL of authority has a user or a password; Patroni's REST API needs none for reading")
+    throw new ConfigurationError("an authority URL has a user or a password; Patroni's REST API needs none for reading")
   }
   const roster: Roster = { configured: urls.map(url => ({ url })), learned: [], learnedAt: Number.NEGATIVE_INFINITY }
   return {

@@ -99,7 +99,7 @@ export function identityOf(row: CheckRow): ServerIdentity {
   }
   if (row.recovering && !row.may_see) {
     throw new ConfigurationError(
-      'the database user lacks permission to read pg_stat_wal_receiver. For the user that Tidemark connects as, run on the primary what `npx --no tidemark grants` prints, or GRANT pg_monitor TO that user',
+      'the database user lacks permission to read pg_stat_wal_receiver. For the user that Tidemark connects as, run on the primary the SQL that `npx --no tidemark grants` prints, or GRANT pg_monitor TO that user',
     )
   }
   const { system, incarnation, pid } = row

@@ -4,7 +4,7 @@ import { RecentMap } from '../../../core/support/recent-map.js'
 import type { Statement } from '../statement/index.js'
 
 const MAX_PREPARED = 1_000
-const FORGOTTEN = `more than ${MAX_PREPARED} prepared transactions have not ended in this process. The authors of older ones see their writes only with the token of the session that commits`
+const FORGOTTEN = `more than ${MAX_PREPARED} prepared transactions are still open in this process. The authors of older ones see their writes only with the token of the session that commits`
 
 /**
  * Handles transactions that one session prepares and another one commits (`PREPARE TRANSACTION`, `COMMIT PREPARED`).

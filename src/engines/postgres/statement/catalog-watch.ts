@@ -72,7 +72,8 @@ export class CatalogWatch {
     this.#options = options
     this.#checks = new FingerprintChecks(options.clock, options.warn)
     options.cluster.onChange(node => {
-      if (node === this.#learning?.from.node && !node.reachable) this.#learning.stop.abort(new Error('its server is silent'))
+      if (node === this.#learning?.from.node && !node.reachable)
+        this.#learning.stop.abort(new Error('its server does not respond'))
       if (node === this.#sources()[0]?.node) this.#checkIfDue(options.clock.now())
     })
   }

@@ -17,7 +17,7 @@ export function canaryTable(table: string): CanaryTable {
     numberIn: result => Number((result as { rows: { n: string }[] }).rows[0]?.n ?? 0),
     isMissing: error => codeOf(error) === UNDEFINED_TABLE,
     advice: error =>
-      `the canary could not set up its table ${name} (${error instanceof Error ? error.message : String(error)}), and tries again. ` +
+      `the canary could not set up its table ${name} (${error instanceof Error ? error.message : String(error)}), and will retry. ` +
       `If it lacks the privilege to create the table, run this as a user who has it, with the application's user in place of "application":\n${create};\n` +
       `GRANT SELECT, INSERT, UPDATE, DELETE ON ${name} TO "application";`,
   }
