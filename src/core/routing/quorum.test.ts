@@ -51,7 +51,7 @@ describe('w + r > n', () => {
   test('with a write policy, a write is on as many nodes as the policy says', () => {
     expect(() => checkQuorums([quorum(1)], appliedOn('all'), ofSize(3))).not.toThrow()
     expect(() => checkQuorums([quorum(2)], appliedOn('any'), ofSize(3))).not.toThrow()
-    expect(() => checkQuorums([quorum(2)], appliedOn('any'), ofSize(4))).toThrow('acknowledged by 2 and reads ask 2 of 4')
+    expect(() => checkQuorums([quorum(2)], appliedOn('any'), ofSize(4))).toThrow('acknowledged by 2 and reads query 2 of 4')
   })
 
   test('with a named node, a write is on one node, because that may be the primary itself', () => {

@@ -373,7 +373,7 @@ describe('the end of the ladder', () => {
   })
 
   test.each<[string, Fence, string]>([
-    ['none', NO_FENCE, 'any healthy node'],
+    ['none', NO_FENCE, 'any healthy server'],
     ['primary', { kind: 'primary' }, 'the primary'],
     ['possibly-lost', LOST, 'the primary'],
   ])('the fence "%s" in words', async (_, fence, required) => {

@@ -97,7 +97,7 @@ function serversAt<C, P>(address: Address<C, P> | undefined, addressing: Address
   const options = toOptions(address, addressing)
   if (!isObject(options as unknown))
     throw new ConfigurationError(`a server must be a URL, a ${poolName} or an object of options, not ${typeof options}`)
-  checkOptions('a node', options, {
+  checkOptions('a server', options, {
     url: unquoted({ ...TEXT, expected: `a URL such as ${scheme}://user:password@host:${port}/database` }),
     config: object(`an object of options for ${poolName}`),
     pool: addressing.pool,

@@ -115,6 +115,6 @@ test('rows and positions that come by two subscriptions are told', async () => {
   await onEu('ALTER SUBSCRIPTION from_us SET PUBLICATION tidemark_regions, tidemark_testing WITH (copy_data = false)')
   await onEu(`CREATE SUBSCRIPTION photos_of_us CONNECTION '${url}' PUBLICATION photos WITH (copy_data = false, origin = none)`)
   await (await tidemark(await config())).close()
-  expect(warnings.join('\n')).toContain('the subscription photos_of_us brings rows of another region, but not the table')
+  expect(warnings.join('\n')).toContain('the subscription photos_of_us replicates rows from another region, but not the table')
   expect(warnings.join('\n')).not.toContain('subscription from_us')
 })
