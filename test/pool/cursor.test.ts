@@ -356,7 +356,13 @@ test("the transaction that gives a cursor the client's settings does not show in
 
 describe('a submittable whose write misses its write policy', () => {
   const ADD = 'insert into numbers select max(n) + 1 from numbers returning n'
+  const ADDED = 'select n from numbers where n > 1000'
   const writePolicy = appliedOn('all', { timeoutMs: 50 })
+
+  // Until its names have been looked up, a read on the primary counts as a possible write.
+  beforeAll(async () => {
+    await warm(db, ADDED)
+  })
 
   test.each<[string, (client: pg.PoolClient) => Promise<unknown>]>([
     ['a query stream', client => client.query(new QueryStream(ADD)).toArray()],
@@ -369,10 +375,24 @@ describe('a submittable whose write misses its write policy', () => {
       withClient(session.pool, async client => {
         await expect(write(client)).rejects.toMatchObject({ code: 'TIDEMARK_NOT_APPLIED' })
 
-        expect((await client.query('select n from numbers where n > 1000')).rowCount).toBe(1)
+        expect((await client.query(ADDED)).rowCount).toBe(1)
       }),
     )
     await db.pool.query('delete from numbers where n > 1000')
+  })
+
+  test.each([
+    ['a hint', '/* tidemark: primary */ select n from numbers where n = 1'],
+    ['a volatile function', 'select one() as n'],
+  ])('does not include a read that runs on the primary because of %s', async (_, text) => {
+    await db.pool.query("create or replace function one() returns int language sql volatile as 'select 1'")
+    const session = db.session(undefined, { writePolicy })
+
+    await whileReplicasStandStill(async () => {
+      await db.pool.query('update numbers set n = n where n = 1')
+      const rows = await withClient(session.pool, client => client.query(new QueryStream(text)).toArray())
+      expect(rows).toEqual([{ n: 1 }])
+    })
   })
 
   async function readOneAndClose(cursor: Cursor): Promise<void> {

@@ -207,6 +207,10 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
       this.#statements.noteServed(statement.scope, this.#statements.textOf(statement.input), outcome.served)
     if (outcome.error !== undefined) return outcome.error
 
+    // A read or a FETCH only might write, and the policy would fail it whenever a replica lags behind the writes of others.
+    const { kind } = statement.classified.statement
+    if (kind === 'read' || kind === 'session') return undefined
+
     return outcome.acknowledge?.(statement.options.signal)?.catch((notApplied: unknown) => notApplied)
   }
 
