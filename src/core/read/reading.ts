@@ -43,7 +43,7 @@ import { rerouted } from '../execution/node-errors.js'
 import { isForReplicasOnly, type PrimaryRetry } from '../execution/replica-errors.js'
 import type { Node } from '../node/node.js'
 import { NotReadyError } from '../routing/degrade.js'
-import { type Fence, isOvertaken } from '../routing/fence.js'
+import { type Fence, isOvertaken, opens } from '../routing/fence.js'
 import type { Cached, CacheEntry, Gather } from '../routing/ladder.js'
 import { NotServedError } from '../routing/not-served-error.js'
 import { usesPrimary } from '../routing/primary.js'
@@ -179,7 +179,8 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
 
   /** @internal The error for the caller of a read that has ended. If no primary could retry it, that is the replica's error. */
   finalError(error: unknown): unknown {
-    return error instanceof NotServedError && this.#primaryRetry !== undefined ? this.#primaryRetry.cause : error
+    const isEndOfLadder = error instanceof NotServedError || error instanceof NotReadyError
+    return isEndOfLadder && this.#primaryRetry !== undefined ? this.#primaryRetry.cause : error
   }
 
   /** @internal Whether the read needed the primary only for a floor or its request's order, and the primary has failed since. */
@@ -240,11 +241,14 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
   /** A read that the primary cannot take over still tries such a replica, since the alternative is to fail. */
   #skipFailedSetups(walk: Walk): void {
     const { context, failedSetups } = this.#parts
+    const { fence, ladder } = walk.request
     const paused = failedSetups.paused()
-    if (!paused?.length || !context.cluster.writable || isForReplicasOnly(undefined, walk.request.ladder)) return
+    if (!paused?.length || !context.cluster.writable || isForReplicasOnly(undefined, ladder)) return
 
     for (const node of paused) walk.exclude(node)
-    walk.primaryReason = 'replica-failed'
+
+    const wouldHaveServed = ladder.some(rung => !rung.fallback) && paused.some(node => node.balanced || opens(fence, node))
+    if (wouldHaveServed) walk.primaryReason = 'replica-failed'
   }
 
   /**
