@@ -1,5 +1,6 @@
 /** What a browser gets after its token cookies have expired, on simulated servers: failovers, outages and regions. */
 import { describe, expect, test } from 'vitest'
+import { NotReadyError, notReady } from '../../src/core/routing/degrade.js'
 import { primary } from '../../src/core/routing/primary.js'
 import { replica } from '../../src/core/routing/replica.js'
 import {
@@ -75,9 +76,9 @@ describe.each([
   test('a long outage keeps the guarantee, and a new process says that it cannot prove it', async () => {
     const { cluster, db, start, pass, browser } = await begin()
     await browser.write(db, 'k')
-    await pass(2 * MINUTE)
+    await pass(6 * MINUTE)
     cluster.stop('a')
-    await pass(5 * MINUTE)
+    await pass(2 * MINUTE)
 
     expect(await browser.read(db, 'k')).toMatchObject({ ...FOUND_AT_NO_COST, guarantee: 'read-your-writes' })
     expect(await browser.read(await start('new'), 'k')).toMatchObject({ ...FOUND_AT_NO_COST, guarantee: 'eventual' })
@@ -115,6 +116,22 @@ describe.each([
     for (const each of [db, await start('new')]) {
       await expect(browser.read(each, 'k')).rejects.toMatchObject({ code: expect.stringMatching(/^TIDEMARK_/) })
     }
+  })
+
+  test('after a pause, the primary serves a write that the replicas lack, even if the ladder omits it', async () => {
+    const { cluster, db, pass, pauseReplicas, browser } = await begin()
+    const ladder = [replica(), notReady()]
+    const read = async () => (await browser.send(db, 'GET', session => session.read(['k'], { ladder }))).arrive()
+    pauseReplicas()
+    await browser.write(db, 'k')
+    await expect(read()).rejects.toThrow(NotReadyError)
+
+    await pass(MINUTE)
+    expect(await read()).toMatchObject({ result: [{ value: 'written' }], node: 'a', guarantee: 'read-your-writes' })
+
+    for (const id of ['b', 'c']) cluster.stop(id)
+    await pass(5_000)
+    await expect(read()).rejects.toThrow(NotReadyError)
   })
 
   test('a WebSocket whose window has ended does not need the primary', async () => {

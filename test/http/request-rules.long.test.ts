@@ -10,7 +10,7 @@ import { readYourWrites } from '../../src/http/express.js'
 import * as onFastify from '../../src/http/fastify.js'
 import * as onHono from '../../src/http/hono.js'
 import { TOKEN_HEADER } from '../../src/http/index.js'
-import { memoryTokenStore, NotReadyError, notReady, replica } from '../../src/index.js'
+import { memoryTokenStore, notReady, replica } from '../../src/index.js'
 import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.js'
 import { chromiumMissing, launch } from '../dashboard/served-dashboard.js'
 import { configOf, NEVER_STUCK, openDatabase, warm } from '../support/database.js'
@@ -169,8 +169,7 @@ test('the precautions for a WebSocket and an expired cookie use the primary, eve
   const write = () => db.pool.query('insert into rule_notes values (-1)').then(() => new Response())
   const [, ...lasting] = cookiesOf((await tokenExchange(db)(new Headers()).handle(write)).headers)
   const afterExpiry = () => read('GET', { cookie: lasting.join('; ') })
-  // A write that is known to be missing is no precaution, so the application's ladder decides.
-  await expect(afterExpiry()).rejects.toThrow(NotReadyError)
+  expect(await afterExpiry()).toMatchObject({ found: true, node: 'primary' })
 
   await cluster.resume('replica-1')
   await cluster.caughtUp()

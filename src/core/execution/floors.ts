@@ -7,17 +7,25 @@ import type { Node } from '../node/node.js'
 import { lineageIn, originPart } from '../position/executed.js'
 import { parseLineage } from '../position/lineage.js'
 import type { Position, PositionEntry } from '../position/position.js'
-import { type Fence, fenceOf, opens } from '../routing/fence.js'
+import { type Fence, fenceOf, NO_FENCE, opens } from '../routing/fence.js'
 import { isReadable } from '../routing/pick-replica.js'
 import type { Session } from '../session/session.js'
 import { neededBy } from '../token/history.js'
 import type { ScopeId } from '../token/scope.js'
 
-/** Sets `Fence.floor` if a replica has the user's known writes, but none has the floor. */
+/**
+ * Sets `Fence.floor` if a replica has the user's known writes, but none has the floor. After tokens may have expired, the primary
+ * also serves if the replicas lack the known writes: applications whose ladder omits it rely on that since 0.6.0.
+ */
 export function withFloor(fence: Fence, session: Session, cluster: Cluster, scopes: readonly ScopeId[] | undefined): Fence {
   const { causal, guarantee } = session
   const withoutFloor = causal.withoutFloor ?? (causal.expired && causal.history)
-  if (withoutFloor === undefined || fence.kind === 'possibly-lost' || opensOnReplica(fence, cluster)) return fence
+  if (withoutFloor === undefined || opensOnReplica(fence, cluster)) return fence
+
+  // Without any replica the ladder decides, or everybody who has ever written would bypass its limits.
+  const hasReplica = opensOnReplica(NO_FENCE, cluster)
+  if (causal.expired !== undefined && cluster.writable && hasReplica) return { ...fence, floor: 'blocks' }
+  if (fence.kind === 'possibly-lost') return fence
 
   const history = causal.inThisRegion(withoutFloor)
   const known = fenceOf(history, guarantee, cluster, scopes)
