@@ -23,6 +23,9 @@ TOKEN_SECONDS = 60
 LASTING_SECONDS = 400 * 86400
 TRANSIT_MS = 30_000
 EXPIRED_MS = 45_000
+RESPONSE_MS = 300_000
+ARRIVAL_MS = 5_000
+MAX_SKEW_MS = 5_000
 MAX_CONCURRENT = 4
 MAX_REMOVALS = 8
 MAX_BROWSERS = 10_000
@@ -115,14 +118,19 @@ class TokenCookies:
             return
 
         answered = began + int(seconds or 0) * 1000
-        before = (answered if seconds else self.now) + TRANSIT_MS
+        before = (answered if seconds else self.now) + RESPONSE_MS
         if is_held or (answered <= self.now - EXPIRED_MS and not self.is_overflowing):
-            before = min(before, self.now - EXPIRED_MS)
+            evicted_before = 0 if self.now - began < TRANSIT_MS else answered + ARRIVAL_MS
+            before = min(before, max(self.now - EXPIRED_MS, evicted_before))
         self.expired_before = max(self.expired_before, before)
+
+    def began(self):
+        """When this request began. That is after the request of "last", even if another host's clock is ahead."""
+        return self.last_time + 1 if 0 <= self.last_time - self.now < MAX_SKEW_MS else self.now
 
     def stamp(self):
         seconds = max(0, int(time.time() - self.now / 1000)) + 1
-        return f"{self.now}-" + ((f"{seconds}s" if seconds < 10_000 else "") + secrets.token_hex(4))[:8]
+        return f"{self.began()}-" + ((f"{seconds}s" if seconds < 10_000 else "") + secrets.token_hex(4))[:8]
 
     def issue(self, token, is_new):
         key = token[3:8]
@@ -144,7 +152,7 @@ class TokenCookies:
 
         login = tuple(pair for pair in cookies if not pair[0].startswith("tidemark."))
         browser = hash((login or cookies, agent, self.request.headers.get("X-Forwarded-For")))
-        return not admit(browser, self.now, self.last_time)
+        return not admit(browser, self.began(), self.last_time)
 
 class LowPriority(Morsel):
     """Chromium evicts such a cookie before the login's. Python does not know the attribute."""

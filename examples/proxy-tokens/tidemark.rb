@@ -15,6 +15,9 @@ class TidemarkTokens
     LASTING_SECONDS = 400 * 86_400
     TRANSIT_MS = 30_000
     EXPIRED_MS = 45_000
+    RESPONSE_MS = 300_000
+    ARRIVAL_MS = 5_000
+    MAX_SKEW_MS = 5_000
     MAX_CONCURRENT = 4
     MAX_REMOVALS = 8
     MAX_BROWSERS = 10_000
@@ -69,9 +72,12 @@ class TidemarkTokens
     # The end of the window for late writes that a Node service has announced. It precedes the token's signature.
     def late_until(token) = token.tr('-_', '+/').unpack1('m')[-22, 6].to_s.unpack1('H*').to_i(16)
 
+    # When this request began. That is after the request of "last", even if another host's clock is ahead.
+    def began_at = (0...MAX_SKEW_MS).cover?(@last_time - @now) ? @last_time + 1 : @now
+
     def new_stamp
       seconds = [0, (Time.now.to_f - @now / 1000.0).to_i].max + 1
-      "#{@now}-" + "#{"#{seconds}s" if seconds < 10_000}#{SecureRandom.hex(4)}"[0, 8]
+      "#{began_at}-" + "#{"#{seconds}s" if seconds < 10_000}#{SecureRandom.hex(4)}"[0, 8]
     end
 
     def read_last(key, stamp, token)
@@ -87,8 +93,11 @@ class TidemarkTokens
       return if held && @now - written.to_i < TRANSIT_MS
 
       answered = began + seconds.to_i * 1000
-      before = (seconds ? answered : @now) + TRANSIT_MS
-      before = [before, @now - EXPIRED_MS].min if held || (answered <= @now - EXPIRED_MS && !overflowing?)
+      before = (seconds ? answered : @now) + RESPONSE_MS
+      if held || (answered <= @now - EXPIRED_MS && !overflowing?)
+        evicted_before = @now - began < TRANSIT_MS ? 0 : answered + ARRIVAL_MS
+        before = [before, [@now - EXPIRED_MS, evicted_before].max].min
+      end
       @expired_before = [@expired_before, before].max
     end
 
@@ -106,7 +115,7 @@ class TidemarkTokens
       LOCK.synchronize do
         times = ISSUED.delete(key).to_a
         has_room = times.count { |time| time > since } < MAX_CONCURRENT
-        ISSUED[key] = has_room ? [*times, @now].max(MAX_CONCURRENT) : times
+        ISSUED[key] = has_room ? [*times, began_at].max(MAX_CONCURRENT) : times
         ISSUED.shift if ISSUED.size > MAX_BROWSERS
         has_room
       end

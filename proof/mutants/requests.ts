@@ -45,7 +45,7 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
       bound('a burst keeps a write whose cookie expires before that of an older write'),
     ],
     ['floor-is-skipped', 'bounds.length === 0', 'true', ANY_ORDER],
-    ['eviction-unnoticed', 'mayBeEvicted ?', 'false ?', expired('is not forgotten if the browser evicts it early')],
+    ['eviction-unnoticed', 'answeredAt > expiredAt', 'false', expired('is not forgotten if the browser evicts it early')],
     [
       'slow-response-forgotten',
       '(last.answeredAt ?? Number.POSITIVE_INFINITY)',

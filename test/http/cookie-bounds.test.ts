@@ -162,11 +162,11 @@ describe('an ordinary visitor', () => {
     site.visit('read')
     const { wrote } = site.visit('write')
 
-    for (const pauseMs of [0, 40_000, MINUTE, 365 * 24 * 60 * MINUTE]) {
+    for (const pauseMs of [0, 40_000, MINUTE, 10 * MINUTE, 365 * 24 * 60 * MINUTE]) {
       site.now += pauseMs
       expect(site.history).toMatchObject({ uncertain: false, writes: at(wrote) })
       expect(site.visit('read').lines).toEqual([])
-      if (pauseMs >= MINUTE) site.commit()
+      if (pauseMs >= 10 * MINUTE) site.commit()
     }
   })
 
@@ -260,10 +260,37 @@ describe('an expired cookie', () => {
     expect(site.missesWrite).toBe(false)
   })
 
+  test.each([
+    ['a pause', 0, 35_000],
+    ['a slow request', 40_000, 0],
+  ])('is not forgotten after %s if the browser evicts only that one', (_name, busyMs, pauseMs) => {
+    const site = new Site()
+    const respond = site.serveSlowly('write')
+    site.now += busyMs
+    site.visit('write')
+    const [evicted] = site.tokenCookies
+    respond()
+
+    site.receive({ lines: [`${evicted}; Max-Age=0`], wrote: 0 })
+    site.now += pauseMs
+    expect(site.missesWrite).toBe(false)
+  })
+
+  test('is not forgotten after a response that a proxy has held for minutes', () => {
+    const site = new Site()
+    const held = site.serve('write')
+    site.now += 4 * MINUTE
+    site.visit('write')
+
+    site.receive(held)
+    site.now += 10 * MINUTE
+    expect(site.missesWrite).toBe(false)
+  })
+
   test('is not forgotten after a response that was slow', () => {
     const site = new Site()
     const respond = site.serveSlowly('write')
-    site.now += 5 * MINUTE
+    site.now += 10 * MINUTE
     site.visit('write')
 
     respond()
@@ -303,6 +330,16 @@ describe('a burst', () => {
 
     expect(site.tokenCookies).toHaveLength(processes * MAX_CONCURRENT_TOKENS + 1)
     expect(site.cookie.length).toBeLessThan(NGINX_REQUEST_BYTES)
+    expect(site.missesWrite).toBe(false)
+  })
+
+  test("is bounded although the previous host's clock is ahead", () => {
+    const site = new Site()
+    site.visit('write')
+    site.now -= 2_000
+    site.burst(150)
+
+    expect(site.tokenCookies.length).toBeLessThanOrEqual(MAX_CONCURRENT_TOKENS + 1)
     expect(site.missesWrite).toBe(false)
   })
 

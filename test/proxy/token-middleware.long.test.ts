@@ -209,6 +209,21 @@ for (const framework of FRAMEWORKS) {
       expect(browser.tokenCookies).toHaveLength(1)
     })
 
+    test("another host's clock that is ahead neither hides a burst nor turns the stamp back", async ({ skip }) => {
+      const [app] = await appsOr(skip)
+      const browser = new Browser()
+      const stamp = () => Number(/last-.{5}=(\d+)/.exec(browser.headers.get('cookie')!)![1])
+      browser.cookies.set('login', 'ann')
+      await browser.write(app)
+      browser.pause(-4_000)
+      const ahead = stamp()
+
+      const burst = await Promise.all(Array.from({ length: 8 }, () => browser.post(app)))
+      for (const { response } of burst) browser.keep(response.headers)
+      expect(browser.tokenCookies.length).toBeLessThanOrEqual(4)
+      expect(stamp()).toBeGreaterThan(ahead)
+    })
+
     test('expired token cookies lose no write, and the browser returns to the replica', async ({ skip }) => {
       const [app] = await appsOr(skip)
       const browser = new Browser()

@@ -18,7 +18,8 @@
  * **Which tokens are concurrent.** Those whose requests began after that of the cookie `last`. But another host may have
  * stamped `last`, with a clock that is behind. So the database's log serves as a second clock: a token is not concurrent if
  * the browser already has a later position than the one that this token added. Requests that were made with the same
- * cookies never excuse each other, because what one adds is beyond what all have brought.
+ * cookies never excuse each other, because what one adds is beyond what all have brought. If that host's clock is ahead
+ * instead, a whole burst seems older than `last`. So tokens also count if their requests have brought the same `last`.
  *
  * No guarantee depends on recognising the browser. Two browsers that look alike read `latest` for a few seconds, and the
  * cookies of a browser that is not recognised expire (`expired-cookies.ts`).
@@ -68,6 +69,8 @@ interface Received {
 interface Issued extends Issue {
   /** The positions of the token's writes that are beyond those that its request has brought. */
   readonly added: Position
+  /** `Received.until` of its request. */
+  readonly until: number
   isReplaced: boolean
 }
 
@@ -80,9 +83,9 @@ export class Bursts {
     const expiredAt = issue.beganAt - TOKEN_COOKIE_SECONDS * 1_000
     const issued = this.#issued.get(browser)?.filter(({ beganAt }) => beganAt > expiredAt) ?? []
     const brought = exactWritesOf([...received.tokens, ...received.lastingTokens])
-    const concurrent = issued.filter(
-      ({ beganAt, token, added }) => beganAt > received.until && !received.tokens.includes(token) && !isBeyond(brought, added),
-    )
+    const concurrent = issued
+      .filter(({ beganAt, until }) => beganAt > received.until || until === received.until)
+      .filter(({ token, added }) => !received.tokens.includes(token) && !isBeyond(brought, added))
 
     const remaining = concurrent.filter(each => !each.isReplaced)
     const replaced = remaining.filter(each => issue.isRead && each.isRead && includes(issue.token, each.token))
@@ -92,7 +95,7 @@ export class Bursts {
     for (const each of replaced) each.isReplaced = true
     const added = exactWritesOf([issue.token]).entries.filter(({ lineage, offset }) => offset > (brought.offsetIn(lineage) ?? 0n))
     // Tokens that this request has received still count for the requests that were queued before it.
-    const newestFirst = [{ ...issue, added: Position.of(added), isReplaced: false }, ...issued].sort(
+    const newestFirst = [{ ...issue, added: Position.of(added), until: received.until, isReplaced: false }, ...issued].sort(
       (a, b) => b.beganAt - a.beganAt,
     )
     this.#issued.set(browser, newestFirst.slice(0, MAX_CONCURRENT_READS))

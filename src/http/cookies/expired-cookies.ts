@@ -15,8 +15,9 @@
  *
  * 1. A cookie that has expired was set a minute ago, after its write. A response that removes a cookie sets one that includes
  *    it, for a new minute.
- * 2. Every response with a token overwrites `last`. So all tokens had arrived when `last` did. This bound stands still, so
- *    the floor of a user who wrote yesterday is a day old, and holds in a long outage and on a replica that lags by hours.
+ * 2. Every response with a token overwrites `last`. So all tokens had arrived when `last` did, at most {@link RESPONSE_MS} after
+ *    it was sent. This bound stands still, so the floor of a user who wrote yesterday is a day old, and holds in a long outage
+ *    and on a replica that lags by hours.
  *
  * No floor is needed while `last` is *recent*: its token includes everything that the browser had when that request was
  * made, and a cookie that arrived since then is too young to have expired.
@@ -24,6 +25,8 @@
  * **Where the bounds do not hold:**
  *
  * - *Evicted cookies.* If the cookie of the token in `last` is gone too early, others may be too. The first bound is dropped.
+ *   A browser may also evict only the others. So once the request of `last` is {@link TRANSIT_MS} old, the time is never earlier
+ *   than its response. Doing so sooner would make every write cost a position query.
  * - *Late writes* happen after their cookie was set, and a concurrent response may overwrite their announcement in `last`. So
  *   the cookie `late-<seconds>` keeps the end of their window, and the time is never earlier than that, or than now. Responses
  *   that overwrite it announce a window of the same length. Only a logout removes it, because a removal could arrive after a
@@ -38,8 +41,10 @@
  * **Known limits.** A failover reports a loss only for the tokens that are left. And a lagging replica may serve without one of
  * several concurrent writes in these cases:
  *
- * - A request or a response took longer than {@link TRANSIT_MS}, and the replica lags by more than that.
- * - The browser has evicted that write's cookie, but not the one of the token in `last`.
+ * - A request took longer than {@link TRANSIT_MS}, or a response longer than {@link RESPONSE_MS}, and the replica lags by more
+ *   than {@link EXPIRED_MS}.
+ * - The browser has evicted that write's cookie, but not the one of the token in `last`. And either the request of `last` is
+ *   younger than {@link TRANSIT_MS}, or its response took longer than {@link ARRIVAL_MS}.
  * - A concurrent response of 0.5.0 removed the fallback, and 0.5.0 serves the read.
  */
 import type { Session } from '../../core/session/session.js'
@@ -50,6 +55,13 @@ import { TRANSIT_MS } from './stamps.js'
 
 /** A cookie that has expired is at least this old. The margin allows for a clock that is adjusted. */
 const EXPIRED_MS = TOKEN_COOKIE_SECONDS * 1_000 - 15_000
+/**
+ * The longest time from the middleware to the browser, plus the difference of the hosts' clocks. A buffering proxy may hold a
+ * response's headers until its body ends, so this is well above the usual timeouts of proxies.
+ */
+const RESPONSE_MS = 300_000
+/** The same for an ordinary response. */
+const ARRIVAL_MS = 5_000
 
 export interface BrowserState {
   readonly lasting: LastingCookies
@@ -91,12 +103,19 @@ function isHeld({ token }: Last, { held, lasting }: BrowserState): boolean {
 
 /** A time before which the writes of all missing cookies were acknowledged. */
 function expiredBefore(last: Last, browser: BrowserState): number {
-  const expiredAt = browser.now - EXPIRED_MS
-  const mayBeEvicted = !isHeld(last, browser) && (last.answeredAt ?? last.beganAt) > expiredAt
-
-  const arrivedAt = (last.answeredAt ?? Number.POSITIVE_INFINITY) + TRANSIT_MS
+  const arrivedAt = (last.answeredAt ?? Number.POSITIVE_INFINITY) + RESPONSE_MS
   const lateUntil = readToken(last.token)?.history.lateUntil ?? 0
-  return Math.min(mayBeEvicted ? browser.now : expiredAt, Math.max(arrivedAt, lateUntil))
+  return Math.min(boundByLifetime(last, browser), Math.max(arrivedAt, lateUntil))
+}
+
+/** The first bound, moved ahead for cookies that may have been evicted. */
+function boundByLifetime(last: Last, browser: BrowserState): number {
+  const { beganAt, answeredAt = beganAt } = last
+  const expiredAt = browser.now - EXPIRED_MS
+  if (!isHeld(last, browser) && answeredAt > expiredAt) return browser.now
+
+  const isYoung = browser.now - beganAt < TRANSIT_MS
+  return isYoung ? expiredAt : Math.max(expiredAt, answeredAt + ARRIVAL_MS)
 }
 
 /** The ends of the announced windows, unless the token in `last` includes their writes. */

@@ -9,7 +9,7 @@
  */
 import { randomUUID } from 'node:crypto'
 
-/** The longest time between a browser and the middleware, in either direction, plus the difference of the hosts' clocks. */
+/** The longest time from a browser to the middleware, plus the difference of the hosts' clocks. */
 export const TRANSIT_MS = 30_000
 
 const SUFFIX_LENGTH = 8
