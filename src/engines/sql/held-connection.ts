@@ -32,6 +32,8 @@ export interface ClientStatement<T extends SqlTypes> {
   readonly reason?: PrimaryReason
   /** See `Step.isOwn`. */
   readonly isOwn?: boolean
+  /** Whether it is being retried already, so that a failed BEGIN is not sent yet again. */
+  readonly isRetry?: boolean
 }
 
 /**
@@ -53,8 +55,6 @@ export interface StatementResult<R> {
 
 export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = Kept<T>> {
   readonly transaction: Transaction<T['lease'], K>
-  /** Whether a new connection to the primary would serve the client just as well: see `client-retry.ts`. */
-  isUntouched = false
   protected readonly target: NodeOf<T>
   /**
    * For `send` to set, if the statement has run into its time-out. The caller gets this error even after a success: a
@@ -63,7 +63,6 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
   protected timeout: Error | undefined
   readonly #statements: SqlStatements<T>
   #mayHaveChangedCatalog = false
-  /** The ladder has chosen the primary, and a replica could have run every statement so far. */
   #standsIn: boolean
   #dryRun: DryRunTransaction | undefined
 
@@ -91,6 +90,11 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
 
   get onPrimary(): boolean {
     return this.transaction.onPrimary
+  }
+
+  /** Whether the ladder has chosen the primary, and a replica could have run every statement so far. */
+  get standsIn(): boolean {
+    return this.#standsIn
   }
 
   /** Whether the client must keep this connection. */
@@ -170,7 +174,6 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
   /** Runs a single read outside a transaction, like any read on the primary, but on this connection. */
   read({ scope, input, values, options }: ClientStatement<T>): Promise<T['result']> {
     const { kept, node } = this.transaction
-    this.isUntouched = false
     return this.#statements.run(scope, input, values, options, { lease: kept, node })
   }
 
@@ -267,7 +270,6 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
   #stepOf(sent: ClientStatement<T>, text: string | undefined, canMove: boolean): Step {
     const { classified, scope, options, isOwn } = sent
     const { statement } = classified
-    this.isUntouched = false
     this.#dryRun?.add(this.#asOnReplica(sent))
     if (this.#standsIn && !this.isPortable(sent)) this.pin()
     // Otherwise SET LOCAL and SET TRANSACTION would count as writes, and the session's next reads would wait for them.

@@ -18,11 +18,14 @@ import { joinModes, suitsStandby, type TransactionModes } from './transaction-mo
 /** BEGIN, and a SET TRANSACTION for each mode. */
 const MAX_LEADING = 4
 
+/** A transaction's BEGIN, and the statements after it that have only declared modes. */
+export type LeadingStatements<T extends SqlTypes> = readonly [begin: ClientStatement<T>, ...others: ClientStatement<T>[]]
+
 export class PlainTransaction<T extends SqlTypes> {
   #deferral: BeginDeferral | undefined
   #modes: TransactionModes
   /** All statements so far, as long as they have only declared modes. */
-  #leading: ClientStatement<T>[] | undefined
+  #leading: LeadingStatements<T> | undefined
   #mayHaveOldRows = false
 
   /** `undefined`: the statement is no plain BEGIN, or must run on the primary. */
@@ -42,8 +45,13 @@ export class PlainTransaction<T extends SqlTypes> {
     return this.#deferral !== undefined
   }
 
+  /** Whether it is deferred, or may still be declared read-only. */
+  get mayUseReplica(): boolean {
+    return this.isDeferred || this.#leading !== undefined
+  }
+
   /** To be called before each later statement. If `sent` declares the transaction read-only, returns the statements before it. */
-  add(sent: ClientStatement<T>): readonly ClientStatement<T>[] | undefined {
+  add(sent: ClientStatement<T>): LeadingStatements<T> | undefined {
     const { modes } = sent.classified.statement
     const leading = this.#leading
     this.#leading = undefined
@@ -61,6 +69,12 @@ export class PlainTransaction<T extends SqlTypes> {
   /** The transaction must not begin again on another connection. */
   stay(): void {
     this.#leading = undefined
+  }
+
+  /** The transaction has ended, or has failed to begin. */
+  end(): void {
+    this.#leading = undefined
+    this.#deferral = undefined
   }
 
   /** Whether the transaction's modes, or the request that `sent` belongs to, rule out a deferred transaction's replica. */

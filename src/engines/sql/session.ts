@@ -46,7 +46,7 @@ export class RolledBackError extends TidemarkError {
 /** The client on which a session runs a transaction. */
 export type SessionClient<T extends SqlTypes> = Pick<
   SqlCheckout<T>,
-  'run' | 'keepWhenCommitted' | 'inTransaction' | 'giveBack' | 'settled'
+  'run' | 'keepWhenCommitted' | 'inTransaction' | 'releaseClient' | 'settled'
 >
 
 /** The parts of a database that its sessions use. */
@@ -124,7 +124,7 @@ export abstract class SqlSession<T extends SessionTypes> extends Session {
       result = await work(transaction as T['transaction'])
     } catch (error) {
       const rollingBack = client.inTransaction ? client.run('ROLLBACK').catch(() => {}) : undefined
-      client.giveBack()
+      client.releaseClient()
       await Promise.all([rollingBack, client.settled])
       throw error
     } finally {
@@ -133,7 +133,7 @@ export abstract class SqlSession<T extends SessionTypes> extends Session {
     }
     const committing = client.run('COMMIT')
     // The write policy may hold back the result for a while. The connection is free meanwhile.
-    client.giveBack()
+    client.releaseClient()
     if (this.isRolledBack(await committing)) throw new RolledBackError()
     return result
   }

@@ -2,7 +2,9 @@
 import type { Connection } from 'mysql2'
 import type { Scope } from '../../../core/execution/execution-context.js'
 import { copyWith } from '../../../core/support/copy-with.js'
-import { type HoldOptions, runsAnywhere, SqlCheckout, type SqlCheckoutOptions } from '../../sql/checkout.js'
+import { SqlCheckout, type SqlCheckoutOptions } from '../../sql/checkout.js'
+import type { HoldOptions } from '../../sql/client-states/client-state.js'
+import { runsAnywhere } from '../../sql/client-states/unconnected.js'
 import type { ClientStatement, StatementResult } from '../../sql/held-connection.js'
 import type { QueryOptions } from '../../sql/query-options.js'
 import type { Input } from '../../sql/sql-types.js'
@@ -64,8 +66,8 @@ export class Checkout extends SqlCheckout<MysqlTypes, HeldConnection> {
     else if (terminate || !wasWaiting) await this.heldConnection.cancel(terminate)
   }
 
-  override giveBack(discard = false): void {
-    super.giveBack(discard)
+  override releaseClient(discard = false): void {
+    super.releaseClient(discard)
     if (discard) this.#reading?.abort()
   }
 
@@ -99,7 +101,7 @@ export class Checkout extends SqlCheckout<MysqlTypes, HeldConnection> {
     return this.#catchUp(repeated).then(() => super.runNow(input, values, options))
   }
 
-  protected override runWithoutConnection(statement: ClientStatement<MysqlTypes>): Promise<Result> | undefined {
+  override runWithoutConnection(statement: ClientStatement<MysqlTypes>): Promise<Result> | undefined {
     // Without autocommit, a read that locks rows begins a transaction.
     if (!runsAnywhere(statement.classified) || !statement.classified.standby) return undefined
     // A forced read could write if it were repeated on the primary.
@@ -114,7 +116,7 @@ export class Checkout extends SqlCheckout<MysqlTypes, HeldConnection> {
     return running
   }
 
-  protected async connectFor(scope: Scope, options: HoldOptions): Promise<HeldConnection> {
+  async connectFor(scope: Scope, options: HoldOptions): Promise<HeldConnection> {
     const { statements } = this.#options
     const link = { ...TRANSACTION_LINK, keepsSnapshot: async () => this.#keepsSnapshot === true }
     return new HeldConnection(await statements.executor.begin(scope, options, link), statements)
@@ -143,16 +145,16 @@ export class Checkout extends SqlCheckout<MysqlTypes, HeldConnection> {
     )
   }
 
-  protected reportLoss(error: unknown): void {
+  reportLoss(error: unknown): void {
     this.#options.onLoss?.(error)
   }
 
-  protected get isClosed(): boolean {
+  get isClosed(): boolean {
     const state = this.connection?.state
     return state === 'error' || state === 'disconnected'
   }
 
-  protected mayWorkOnPrimary({ statement }: Classified, error: unknown): boolean {
+  mayWorkOnPrimary({ statement }: Classified, error: unknown): boolean {
     return (
       isCatalogError(error) ||
       (rerouteReasonOf(error, true) !== undefined && (statement.kind !== 'write' || !isReadOnlyError(error)))
@@ -200,6 +202,10 @@ export class Checkout extends SqlCheckout<MysqlTypes, HeldConnection> {
     for (const { sql } of this.#held.splice(0)) await super.runNow(sql, undefined, {})
     if (read === undefined) return
     await this.holdConnection(read.scope)
-    await super.runNow(read.input, read.values, {}).catch(error => read.hasFailed || Promise.reject(error))
+    try {
+      await super.runNow(read.input, read.values, {})
+    } catch (error) {
+      if (!read.hasFailed) throw error
+    }
   }
 }

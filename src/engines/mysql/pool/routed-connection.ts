@@ -229,7 +229,7 @@ export class RoutedConnection extends EventEmitter {
 
   #giveBack(discard: boolean): void {
     if (this.checkout.isReleased) return
-    this.checkout.giveBack(discard)
+    this.checkout.releaseClient(discard)
     if (this.#threadId === undefined && this.#options.onEnd === undefined && !this.checkout.isBusy) return
     void this.checkout.settled.then(() => {
       if (this.#threadId !== undefined) dropStandIn(this.#threadId)

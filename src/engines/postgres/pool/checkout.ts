@@ -7,7 +7,9 @@
 import type pg from 'pg'
 import type { Scope } from '../../../core/execution/execution-context.js'
 import { type Callback, callBack } from '../../sql/callback.js'
-import { type HoldOptions, runsAnywhere, SqlCheckout } from '../../sql/checkout.js'
+import { SqlCheckout } from '../../sql/checkout.js'
+import type { HoldOptions } from '../../sql/client-states/client-state.js'
+import { runsAnywhere } from '../../sql/client-states/unconnected.js'
 import { type ClientStatement, sessionOf } from '../../sql/held-connection.js'
 import type { QueryOptions } from '../../sql/query-options.js'
 import { ServerReplacedError } from '../connections/pooler.js'
@@ -148,13 +150,13 @@ export class Checkout extends SqlCheckout<PostgresTypes, HeldConnection> {
    */
   readonly release = (error?: Error | boolean): void => {
     if (this.isReleased) throw new Error('Release called on client which has already been released to the pool.')
-    this.giveBack(Boolean(error))
+    this.releaseClient(Boolean(error))
     this.#dropStandIn()
     this.#options.onRelease?.(error, this.settled)
     if (this.#isLost && !error) this.#options.onLoss?.()
   }
 
-  protected connectFor(scope: Scope, options: HoldOptions): Promise<HeldConnection> {
+  connectFor(scope: Scope, options: HoldOptions): Promise<HeldConnection> {
     const { statements } = this.#options
     return statements.executor
       .begin(scope, options, TRANSACTION_LINK)
@@ -167,11 +169,11 @@ export class Checkout extends SqlCheckout<PostgresTypes, HeldConnection> {
     return undefined
   }
 
-  protected reportLoss(error: unknown): void {
+  reportLoss(error: unknown): void {
     this.#options.onBroken?.(error)
   }
 
-  protected override releaseConnection(): void {
+  override releaseConnection(): void {
     const endsTransaction = this.isReleased && this.inTransaction
     const isExpected = this.isDiscarded || this.isClosed || this.heldConnection?.isSpoiled
     if (endsTransaction && !isExpected) this.#options.statements.warnOfReleasedTransaction()
@@ -179,17 +181,17 @@ export class Checkout extends SqlCheckout<PostgresTypes, HeldConnection> {
     super.releaseConnection()
   }
 
-  protected override readPinned(statement: ClientStatement<PostgresTypes>): Promise<pg.QueryResult> {
+  override readPinned(statement: ClientStatement<PostgresTypes>): Promise<pg.QueryResult> {
     if (this.#pinnedBy !== undefined && statement.classified.standby) this.#options.statements.setUps.tellOfPin(this.#pinnedBy)
     return super.readPinned(statement)
   }
 
-  protected get isClosed(): boolean {
+  get isClosed(): boolean {
     return this.connection !== undefined && isDestroyed(this.connection)
   }
 
   /** A standby refuses some things that a read-only transaction may do: SERIALIZABLE, the primary's snapshot, an unlogged table. */
-  protected mayWorkOnPrimary({ statement }: Classified, error: unknown): boolean {
+  mayWorkOnPrimary({ statement }: Classified, error: unknown): boolean {
     const onlySets = statement.kind === 'session' || statement.kind === 'begin' || statement.onlySetsLocally
     if (isCatalogError(error) || (onlySets && isServerError(error) && codeOf(error) !== QUERY_CANCELED)) return true
     const reason = rerouteReasonOf(error, true)
@@ -213,7 +215,7 @@ export class Checkout extends SqlCheckout<PostgresTypes, HeldConnection> {
     return super.readyFor(scope, text, options)
   }
 
-  protected override runWithoutConnection(statement: ClientStatement<PostgresTypes>): Promise<pg.QueryResult> | undefined {
+  override runWithoutConnection(statement: ClientStatement<PostgresTypes>): Promise<pg.QueryResult> | undefined {
     // A cancel request must not wait for a connection: the statement that it cancels may be ahead of it in the same queue.
     const { input, values, scope, options } = statement
     const cancelling = cancelByStandIn(input, values)
@@ -251,20 +253,26 @@ export class Checkout extends SqlCheckout<PostgresTypes, HeldConnection> {
       const heldConnection = await this.holdConnection(statement.scope)
       if (!statements.setUps.keepsPath(settings)) {
         this.#pinnedBy = { name: 'search_path', path: settings.searchPath }
-        return (await heldConnection.query(statement)).result
+        return await this.#setOn(heldConnection, statement)
       }
 
       const error = await statements.setUps.tryOn(heldConnection.lease, statement, earlier)
       result = statements.setUps.answerTo(statement, earlier, driver)
       // A very short time-out may have ended one of our statements behind the SET.
       if (result === undefined && (error === undefined || codeOf(error) === QUERY_CANCELED))
-        return (await heldConnection.query(statement)).result
+        return await this.#setOn(heldConnection, statement)
       heldConnection.transaction.kept.isSpoiled ||= error !== undefined && breaksConnection(error)
       this.releaseConnection()
       if (result === undefined) throw error
     }
     this.#routedReads!.settings = settings
     return result
+  }
+
+  /** Runs a SET that cannot be carried after all, and so pins the client. */
+  async #setOn(heldConnection: HeldConnection, statement: ClientStatement<PostgresTypes>): Promise<pg.QueryResult> {
+    this.keepConnection()
+    return (await heldConnection.query(statement)).result
   }
 
   /** Ends the current statement, whether it runs or still waits. `terminate`: and the connection that the client keeps. */
@@ -291,7 +299,7 @@ export class Checkout extends SqlCheckout<PostgresTypes, HeldConnection> {
   /** `watch.stop` ends the watch for a `close()` of the cursor while it is not sent, and returns whether there was one. */
   #submit(submittable: Submittable, watch: { stop: () => boolean }): Promise<unknown> {
     const text = textOf(submittable)
-    return this.hold(text, async ({ enclosesCursors }, statement, willRetry) => {
+    return this.stream(text, async ({ enclosesCursors }, statement, willRetry) => {
       const isEnclosed = enclosesCursors && !this.inTransaction && statement().classified.standby
       if (isEnclosed) await this.runNow('BEGIN READ ONLY', undefined, {})
       this.#isEnclosing = isEnclosed
