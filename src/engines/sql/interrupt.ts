@@ -1,4 +1,4 @@
-/** Lets a signal end a running statement. */
+/** Lets a signal or a timeout end a running statement. */
 
 import type { Lease } from '../../core/execution/engine.js'
 import { clearTimeout, setTimeout } from '../../core/support/timers.js'
@@ -18,7 +18,7 @@ const GRACE_MS = 1_000
 const AGAIN_MS = 500
 
 /**
- * Lets an AbortSignal end a running statement.
+ * Ends a running statement when its AbortSignal aborts, or when {@link Interrupt.abort} is called.
  *
  * Tidemark asks the server to cancel the statement, and the server's answer decides. If a write had committed before
  * the request arrived, the caller gets its result, not an error.
@@ -27,27 +27,34 @@ const AGAIN_MS = 500
  * not a statement. So a late request could cancel a statement of the next user.
  */
 export class Interrupt<L extends Lease = Lease> {
-  readonly #signal: AbortSignal
+  readonly #signal: AbortSignal | undefined
   readonly #lease: L
   readonly #node: Cancelling<L>
+  #reason: unknown
   #cancelling: Promise<unknown> | undefined
   #timers: readonly NodeJS.Timeout[] = []
   #cut = false
-  readonly #onAbort = () => {
-    this.#timers = [setTimeout(() => this.#cancel(), AGAIN_MS), setTimeout(() => this.#cutConnection(), GRACE_MS)]
-    this.#cancel()
-  }
+  readonly #onAbort = () => this.abort(this.#signal?.reason)
 
-  private constructor(signal: AbortSignal, lease: L, node: Cancelling<L>) {
+  constructor(signal: AbortSignal | undefined, lease: L, node: Cancelling<L>) {
     this.#signal = signal
     this.#lease = lease
     this.#node = node
-    signal.addEventListener('abort', this.#onAbort, { once: true })
-    if (signal.aborted) this.#onAbort()
+    signal?.addEventListener('abort', this.#onAbort, { once: true })
+    if (signal?.aborted) this.#onAbort()
   }
 
   static of<L extends Lease>(signal: AbortSignal | undefined, lease: L, node: Cancelling<L>): Interrupt<L> | undefined {
     return signal === undefined ? undefined : new Interrupt(signal, lease, node)
+  }
+
+  /** Asks the server to cancel the statement. If that fails the statement, its caller gets the first `reason`. */
+  abort(reason: unknown): void {
+    if (this.#cancelling !== undefined) return
+
+    this.#reason = reason
+    this.#timers = [setTimeout(() => this.#cancel(), AGAIN_MS), setTimeout(() => this.#cutConnection(), GRACE_MS)]
+    this.#cancel()
   }
 
   /**
@@ -55,7 +62,7 @@ export class Interrupt<L extends Lease = Lease> {
    * back with the error for the caller, if any.
    */
   settle(spoiled: boolean, error: unknown, callback: (error: unknown) => void): void {
-    this.#signal.removeEventListener('abort', this.#onAbort)
+    this.#signal?.removeEventListener('abort', this.#onAbort)
     for (const timer of this.#timers) clearTimeout(timer)
     if (this.#cancelling === undefined) {
       this.#lease.release(spoiled)
@@ -64,7 +71,7 @@ export class Interrupt<L extends Lease = Lease> {
     }
     void this.#cancelling.then(() => {
       this.#lease.release(spoiled || this.#cut)
-      callback(error === undefined ? undefined : this.#signal.reason)
+      callback(error === undefined ? undefined : this.#reason)
     })
   }
 

@@ -1,5 +1,6 @@
 /** Sends the statements of a checked-out client on the connection that it keeps. */
 import type pg from 'pg'
+import { copyWith } from '../../../core/support/copy-with.js'
 import type { Transaction } from '../../../core/transaction/transaction.js'
 import type { StepAnswer, StepOutcome, StepPlan, TransactionLink } from '../../../core/transaction/transaction-steps.js'
 import { type ClientStatement, type Effect, SqlHeldConnection, type StatementResult } from '../../sql/held-connection.js'
@@ -10,9 +11,8 @@ import { hasAllAnswers, isDestroyed, isPipelined, type QueryInput, send, sendAnd
 import { breaksConnection, isDriverTimeout, isServerError, rerouteReasonOf } from '../driver/driver-errors.js'
 import type { Reply } from '../driver/steps.js'
 import { type Ending, holdRows, type Submittable, sendSubmittable, whenSettled } from '../driver/submittable.js'
-import { withSettings } from '../driver/with-settings.js'
 import type { PostgresTypes } from '../postgres-types.js'
-import { finish, Interrupt } from '../send/interrupt.js'
+import { finish, Interrupt, type Sending } from '../send/interrupt.js'
 import type { Asks } from '../send/plan.js'
 import { endLongCommit, REMOTE_APPLY_LOCAL } from '../send/remote-apply.js'
 import { askPosition, positionIn, sendStatement } from '../send/send.js'
@@ -25,7 +25,7 @@ import { KeptLease } from './kept-lease.js'
 import { takesLock, warnOfLeftLock } from './left-locks.js'
 import { byValues, copyOf, effectOf, maySetRole } from './local-settings.js'
 import { cancelOn } from './routed-reads.js'
-import { timed } from './timed-statement.js'
+import { readWithTimeout, startTimer } from './timed-statement.js'
 
 /** Words by which a text can commit. */
 const COMMITS = /\b(commit|end|prepare)\b/i
@@ -134,10 +134,10 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
     const { classified, options } = statement
     this.#mayHoldLock ||= takesLock(classified.statement)
     this.#noteRole(statement)
-    const { timeoutMs, signal, stop } = timed(this.lease.connection, statement.input, options.signal)
-    if (timeoutMs === undefined) return super.read(statement)
-    const input = withSettings(statement.input, { query_timeout: timeoutMs })
-    return super.read({ ...statement, input, options: { ...options, signal } }).finally(stop)
+
+    return readWithTimeout(this.lease.connection, statement.input, options.signal, (input, signal) =>
+      super.read({ ...statement, input, options: copyWith(options, { signal }) }),
+    )
   }
 
   /** Runs a cursor or a stream to its end. Resolves to the error that the cursor or stream got, if any. */
@@ -245,14 +245,17 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
     const stopWatching = policy?.remoteApply
       ? endLongCommit(this.lease, target, policy.timeoutMs, this.#statements.executor.clock)
       : undefined
-    const timer = timed(lease.connection, input, options.signal)
-    const sending = { lease, target, interrupt: Interrupt.of(timer.signal, lease, target) }
+    const sending: Sending = { lease, target, interrupt: Interrupt.of(options.signal, lease, target) }
+    const timer = startTimer(lease.connection, input, timeout => {
+      sending.interrupt ??= new Interrupt<Lease>(undefined, lease, target)
+      sending.interrupt.abort(timeout)
+    })
     const asks = this.#asksOf(classified, needsPosition)
     const settings = this.#settingsFor(classified)
     return new Promise(resolve => {
       const end = (reply: Reply) =>
         finish(sending, reply.error, failure => {
-          this.timeout = timer.stop()
+          this.timeout = timer?.stop()
           const isReplaced = asks === 'begin' && !lease.pooler!.noteAnswer(reply.position as PooledRow, lease.identity)
           const error = this.#errorOf(failure ?? (isReplaced ? new ServerReplacedError() : undefined), reply, classified)
           const asked = asks === 'commit' || asks === 'bound' ? reply : undefined
@@ -261,7 +264,7 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
         })
       sendStatement(
         lease,
-        { input, values, timeoutMs: timer.timeoutMs, statement: classified.statement, asks, settings },
+        { input, values, timeoutMs: timer?.timeoutMs, statement: classified.statement, asks, settings },
         reply => {
           // The error of a request with several statements is told a moment later, perhaps after the server's last message.
           const isSettled = asks !== 'nothing' || (settings !== undefined && hasAllAnswers(lease.connection))

@@ -11,7 +11,8 @@ export { Interrupt }
 export interface Sending {
   readonly lease: Lease
   readonly target: PostgresNode
-  readonly interrupt: Interrupt<Lease> | undefined
+  /** A timeout sets it late, if the statement has no signal. */
+  interrupt: Interrupt<Lease> | undefined
 }
 
 /**
