@@ -59,7 +59,7 @@ describe.skipIf(pgBouncerMissing)('directUrl', () => {
     const logger = { warn: (line: string) => void seen.warnings.push(line) }
     const db = await tidemark({ ...COMMIT_WAIT, name, nodes, logger, ...config })
     onTestFinished(() => db.close().finally(stop))
-    return { db, seen, reports: () => seen.warnings.filter(line => /directUrl|cannot publish/.test(line)) }
+    return { db, seen, reports: () => seen.warnings.filter(line => line.includes('directUrl')) }
   }
   type Process = Awaited<ReturnType<typeof start>>
 
