@@ -20,8 +20,8 @@ const PhotoEntity = new EntitySchema<Photo>({
   columns: { id: { type: Number, primary: true, generated: true }, author: { type: String }, caption: { type: String } },
 })
 
-export async function createApp({ primary, ...options }: TidemarkConfig, port = 0) {
-  const orm = new DataSource({ type: 'postgres', url: primary as string, entities: [PhotoEntity] })
+export async function createApp({ primary, ...options }: TidemarkConfig & { primary: string }, port = 0) {
+  const orm = new DataSource({ type: 'postgres', url: primary, entities: [PhotoEntity] })
   const db = await attach(orm, options)
   await orm.initialize()
   const photos = orm.getRepository(PhotoEntity)

@@ -57,7 +57,8 @@ describe.each(
 )('%s', (name, example) => {
   let app: Awaited<ReturnType<typeof example.createApp>>
   beforeAll(async () => {
-    app = await example.createApp(config)
+    // An ORM takes its primary as a plain URL.
+    app = await example.createApp({ ...config, primary: cluster.url('primary') })
   })
   afterAll(() => app?.close())
 
@@ -83,7 +84,7 @@ describe.each(
       for (let round = 1; round <= ROUNDS; round++) expect(await visitor.get('/feed')).not.toEqual([])
     })
     expect(nodes).toHaveLength(ROUNDS)
-    expect(nodes).not.toContain('primary')
+    expect(nodes.filter(node => !node.startsWith('replica-'))).toEqual([])
   })
 })
 
