@@ -37,6 +37,7 @@ const PATIENT = { pollTimeoutMs: 20_000, connectTimeoutMs: 30_000, idleAfterMs: 
 /** A story that hangs is reported with its cell's name, before the test's own time limit. */
 const STORY_MS = 90_000
 
+let lastApplication = 0
 let lastId = 0
 /** A new value for `notes.id`. */
 export const newId = (): number => ++lastId
@@ -118,10 +119,13 @@ async function start(
   const logger = { warn: (line: string) => void log.push(line) }
   const ownOptions = typeof options === 'function' ? options(kind) : options
 
+  // Databases with the same name would share their statistics, and each would process the events of all.
+  const name = `application-${++lastApplication}`
+
   const application = await APPLICATIONS[kind]({
     servers,
     login,
-    options: { ...PATIENT, secret: SECRET, logger, ...(guarantee && { guarantee }), ...ownOptions },
+    options: { ...PATIENT, name, secret: SECRET, logger, ...(guarantee && { guarantee }), ...ownOptions },
     ormOptions: ormOptions?.(kind) ?? {},
   })
 
