@@ -99,7 +99,8 @@ export class TransactionReads<L extends Lease> {
     const plain: Fence = session?.causal.lacksAbroad ? { kind: 'none', lacksAbroad: true } : NO_FENCE
     const fence = own?.kind === 'possibly-lost' ? own : plain
 
-    const read = { session, node: this.#node, fence, doubts: 0, fallback: FALLBACK_OF[reason], reroutes: 0, reason }
-    return noteRead({ ...read, needs: needsOf(session ?? 'primary', { guarantee }) }, undefined, cluster)
+    const needs = needsOf(session ?? 'primary', { guarantee })
+    const read = { session, node: this.#node, fence, doubts: 0, fallback: FALLBACK_OF[reason], reroutes: 0, reason, needs }
+    return noteRead(read, undefined, cluster)
   }
 }

@@ -249,9 +249,9 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
     this.#statements.classifier.invalidate()
   }
 
-  /** What the text tells commit wait beyond its classification. Without this, more statements wait than must. */
-  protected factsForCommitWait(_classified: T['classified'], _text: string): Pick<Step, 'onlySets' | 'mayCommit'> {
-    return {}
+  /** Whether the text may commit, for commit wait. `undefined`: the classification decides, and more statements wait than must. */
+  protected mayCommit(_classified: T['classified'], _text: string): boolean | undefined {
+    return undefined
   }
 
   #asOnReplica(sent: ClientStatement<T>): DryRunStatement {
@@ -267,40 +267,35 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
     }
   }
 
+  /** Notes what the statement means for this connection, and describes it to the core. Throws if a replica cannot run it. */
   #stepOf(sent: ClientStatement<T>, text: string | undefined, canMove: boolean): Step {
     const { classified, scope, options, isOwn } = sent
     const { statement } = classified
+
     this.#dryRun?.add(this.#asOnReplica(sent))
     if (this.#standsIn && !this.isPortable(sent)) this.pin()
-    // Otherwise SET LOCAL and SET TRANSACTION would count as writes, and the session's next reads would wait for them.
-    const standby = classified.standby || this.#standsIn || statement.modes !== undefined
     if (!this.takes(classified)) throw new NeedsPrimaryError(whyPrimary(classified))
     this.#mayHaveChangedCatalog ||= statement.changesCatalog
-    const scopes = standby ? undefined : this.#statements.scopesOf(classified, options)
-    const reason = sent.reason ?? (this.onPrimary && !this.inTransaction ? primaryReasonOf(sent, true, text) : undefined)
-    const { writePolicy, cache } = options
-    const guarantee = options.guarantee ?? (scope === 'latest' || scope === 'commit-wait' ? scope : undefined)
-    const step = {
+
+    // Otherwise SET LOCAL and SET TRANSACTION would count as writes, and the session's next reads would wait for them.
+    const standby = classified.standby || this.#standsIn || statement.modes !== undefined
+    const hasCommitWait = text !== undefined && this.#statements.executor.commitWait !== undefined
+
+    return {
       statement,
       standby,
       session: sessionOf(scope),
-      scopes,
-      writePolicy,
-      cache,
-      reason,
-      guarantee,
+      scopes: standby ? undefined : this.#statements.scopesOf(classified, options),
+      writePolicy: options.writePolicy,
+      cache: options.cache,
+      reason: sent.reason ?? (this.onPrimary && !this.inTransaction ? primaryReasonOf(sent, true, text) : undefined),
+      guarantee: options.guarantee ?? (scope === 'latest' || scope === 'commit-wait' ? scope : undefined),
       isOwn,
       canMove,
       isStream: isStream(sent.input),
+      onlySets: hasCommitWait ? statement.onlyChangesSession : undefined,
+      mayCommit: hasCommitWait ? this.mayCommit(classified, text) : undefined,
     }
-    const waits = text !== undefined && this.#statements.executor.commitWait !== undefined
-    return waits
-      ? {
-          ...step,
-          onlySets: statement.onlyChangesSession,
-          ...this.factsForCommitWait(classified, text),
-        }
-      : step
   }
 }
 

@@ -100,7 +100,8 @@ class LentClient {
       ownKeys: own => [...new Set([...Reflect.ownKeys(connection), ...Reflect.ownKeys(own)])],
       getOwnPropertyDescriptor: (own, key) => Reflect.getOwnPropertyDescriptor(own, key) ?? fieldOf(connection, key),
     }) as unknown as pg.PoolClient
-    this.#events = new ClientEvents(this.client, FORWARDED, () => this.#borrower?.outlivesConnection === true)
+    const outlivesConnection = () => this.#borrower?.outlivesConnection === true
+    this.#events = new ClientEvents(this.client, FORWARDED, outlivesConnection, this.#own as unknown as EventEmitter)
     this.#events.listenTo(connection)
     for (const name of ['on', 'addListener', 'prependListener'] as const) {
       this.#define(name, (event: Key, listener: () => void) => {

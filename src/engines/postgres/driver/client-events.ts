@@ -22,6 +22,7 @@ export interface Notified {
 
 export class ClientEvents {
   readonly #client: EventEmitter
+  readonly #emitter: EventEmitter
   readonly #forwarders: readonly (readonly [event: string, listener: Listener])[]
   #heard: EventEmitter | undefined
   /** Where the client was checked out. `undefined` while it has no user. */
@@ -33,11 +34,12 @@ export class ClientEvents {
 
   /**
    * `forwarded`: the events that the client passes on from its connection. While it `outlivesConnection`, that excludes `error`
-   * and `end`, because libraries would discard the client.
+   * and `end`, because libraries would discard the client. `emitter`: the object behind `client`, if that is a proxy.
    */
-  constructor(client: EventEmitter, forwarded: readonly string[], outlivesConnection: () => boolean) {
+  constructor(client: EventEmitter, forwarded: readonly string[], outlivesConnection: () => boolean, emitter = client) {
     const hides = (event: string) => (event === 'error' || event === 'end') && outlivesConnection()
     this.#client = client
+    this.#emitter = emitter
     this.#forwarders = forwarded.map(event => [event, (...args) => hides(event) || this.#forward(event, args)])
   }
 
@@ -84,7 +86,7 @@ export class ClientEvents {
 
   /** An `error` without a listener throws nothing. The statements on a broken connection fail in any case. */
   emit(event: string, args: readonly unknown[] = []): void {
-    for (const listener of EventEmitter.prototype.rawListeners.call(this.#client, event) as Listener[]) {
+    for (const listener of EventEmitter.prototype.rawListeners.call(this.#emitter, event) as Listener[]) {
       const call = () => {
         if (event === 'notification') this.#onNotification?.tell()
         listener.call(this.#client, ...args)

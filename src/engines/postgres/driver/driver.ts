@@ -83,8 +83,10 @@ export function send(
     name = typeof input === 'string' ? undefined : input.name
     const Query = timeoutMs === undefined ? undefined : queryClassOf(connection)
     if (Query !== undefined) {
-      const settings = { query_timeout: timeoutMs, rowMode: rowModeOf(input) }
-      query.call(connection, Object.assign(new Query(input, values, once), settings))
+      const timed = new Query(input, values, once)
+      timed.query_timeout = timeoutMs
+      timed.rowMode = rowModeOf(input)
+      query.call(connection, timed)
     } else {
       query.call(connection, timeoutMs === undefined ? input : withSettings(input, { query_timeout: timeoutMs }), values, once)
     }

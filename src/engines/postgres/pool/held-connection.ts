@@ -275,9 +275,9 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
     })
   }
 
-  protected override factsForCommitWait({ statement: { kind, isMulti, transactionAfter } }: Classified, text: string) {
-    if (kind === 'unknown' || (isMulti && transactionAfter !== 'unchanged')) return { mayCommit: COMMITS.test(text) }
-    return {}
+  protected override mayCommit({ statement }: Classified, text: string): boolean | undefined {
+    const { kind, isMulti, transactionAfter } = statement
+    return kind === 'unknown' || (isMulti && transactionAfter !== 'unchanged') ? COMMITS.test(text) : undefined
   }
 
   protected override ended(classified: Classified, outcome: StepOutcome<unknown>): void {

@@ -49,6 +49,7 @@ function own({ classified }: Statement, text: string, values: unknown[]): Statem
 
 /** Whether the text itself may change the role. A setting whose name is computed may be the role. */
 export function maySetRole(sent: Statement): boolean {
+  if (sent.classified.statement.sets.length === 0) return false
   return namesOf(sent).some(name => typeof name !== 'string' || /^(role|session_authorization)$/i.test(name))
 }
 
