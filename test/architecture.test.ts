@@ -127,7 +127,7 @@ const PACKAGE = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as 
 }
 
 describe('the reader of imports', () => {
-  test('tells static, type and lazy imports apart', () => {
+  test('distinguishes static, type and lazy imports', () => {
     const source = `
       import a, { type B } from 'a'
       import type c from 'c'

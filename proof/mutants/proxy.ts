@@ -143,7 +143,7 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
       'loss-not-told',
       'if (outcome?.possiblyLost)',
       'if (false)',
-      commitWait('tokens tell of a write that a failover has lost, once'),
+      commitWait('tokens report a write that a failover has lost, once'),
     ],
   ]),
   ...mutantsOf('src/proxy/client/replica-answer.ts', [
@@ -255,7 +255,7 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
       'notification-not-held',
       'return type === BACK.notification ||',
       'return',
-      commitWait("commit wait holds a duplicate key and a notification, which tell of another client's commit"),
+      commitWait("commit wait holds a duplicate key and a notification, which reveal another client's commit"),
     ],
   ]),
 ]

@@ -3,7 +3,7 @@ import { mutantsOf, type SourceMutant } from './mutant.js'
 
 const rule = (name: string) => ['test/http/request-rules.long.test.ts', name] as const
 const through = (adapter: string, name: string) => rule(`with a store: false ${adapter} ${name}`)
-const told = (name: string) => ['test/http/request-problems.test.ts', name] as const
+const problem = (name: string) => ['test/http/request-problems.test.ts', name] as const
 const bound = (name: string) => ['test/http/cookie-bounds.test.ts', name] as const
 const expired = (name: string) => bound(`an expired cookie ${name}`)
 const ANY_ORDER = bound('no order of requests, responses and expiry loses a write')
@@ -88,15 +88,15 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
   ]),
   ...mutantsOf('src/core/read/reads.ts', [['all-fall-back', 'needs.fallsBack', 'true', NO_PRIMARY]]),
   ...mutantsOf('src/http/frameworks/node-headers.ts', [
-    ['whole-body-streams', '!isWholeBody(res, args)', 'true', told('a whole body with its length announces no late writes')],
+    ['whole-body-streams', '!isWholeBody(res, args)', 'true', problem('a whole body with its length announces no late writes')],
   ]),
   ...mutantsOf('src/http/request/request-problems.ts', [
-    ['dropped-token-untold', 'writer.points + 1', '0', told('one client that drops its token shows among good browsers')],
+    ['dropped-token-untold', 'writer.points + 1', '0', problem('one client that drops its token shows among good browsers')],
     [
       'neighbours-blamed',
-      'writer.points - POINTS_TO_TELL',
+      'writer.points - POINTS_TO_LOG',
       'writer.points',
-      told('people behind one address, and a webhook, raise nothing'),
+      problem('people behind one address, and a webhook, raise nothing'),
     ],
   ]),
 ]

@@ -52,15 +52,15 @@ describe('a world with two primaries', () => {
   }
 
   test('a read that cannot reach the new primary reports the loss once, and shows the old primary’s data', async () => {
-    const [told, next] = await play(request(950, 'u-d1', 1, 'read'), request(1_000, 'u-d1', 1, 'read'))
-    expect(told).toMatchObject({ reads: [['k', 'k.1']], achieved: 'eventual', reportsLoss: true })
+    const [reporting, next] = await play(request(950, 'u-d1', 1, 'read'), request(1_000, 'u-d1', 1, 'read'))
+    expect(reporting).toMatchObject({ reads: [['k', 'k.1']], achieved: 'eventual', reportsLoss: true })
     expect(next).toMatchObject({ reads: [['k', 'k.1']], achieved: 'read-your-writes' })
   })
 
   test('a transaction shows the old primary’s data, and the next read reports the loss', async () => {
-    const [transaction, told] = await play(request(950, 'u-d1', 1, 'transaction'), request(1_000, 'u-d1', 1, 'read'))
+    const [transaction, reporting] = await play(request(950, 'u-d1', 1, 'transaction'), request(1_000, 'u-d1', 1, 'read'))
     expect(transaction).toMatchObject({ status: 'ok', reads: [['k', 'k.1']], path: 'transaction' })
-    expect(told).toMatchObject({ achieved: 'eventual', reportsLoss: true })
+    expect(reporting).toMatchObject({ achieved: 'eventual', reportsLoss: true })
   })
 
   test('a read that can reach the new primary shows the write in doubt', async () => {

@@ -82,7 +82,7 @@ const SETTLED_MS = 40
 /** A message takes longer than this. */
 const ARRIVES_MS = 0.4
 /** By then, a primary in the router's region has told its position, but has mostly not committed the write yet. */
-const TOLD_MS = 1.9
+const RESPONDS_MS = 1.9
 
 /**
  * A new device is uncertain, and its read settles that. Meanwhile, a write of the same session creates a new doubt:
@@ -100,8 +100,8 @@ function doubtWhileSettling(like: RequestStep, keys: readonly string[]): Step[] 
   const fault = (at: number, fault: Fault): Step => ({ kind: 'fault', at, fault })
   return [
     fault(like.at, { name: 'cut-replication', target, ms: 80 }),
-    fault(sentAt + ARRIVES_MS, { name: 'slow-link', router, target, delayMs: 20, ms: TOLD_MS - ARRIVES_MS }),
-    fault(sentAt + TOLD_MS, { name: 'lose-answers', router, target, chance: 1, ms: 8 }),
+    fault(sentAt + ARRIVES_MS, { name: 'slow-link', router, target, delayMs: 20, ms: RESPONDS_MS - ARRIVES_MS }),
+    fault(sentAt + RESPONDS_MS, { name: 'lose-answers', router, target, chance: 1, ms: 8 }),
     { ...like, newDevice: true, actions: [{ ...plain('write', keys), withNext: true }, read, read] },
   ]
 }

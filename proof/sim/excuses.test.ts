@@ -32,7 +32,7 @@ const op = (id: number, more: Partial<Noted>): Noted => ({ ...ADA, id, start: 10
 const FIRST = op(1, { writes: [['k', 'first', null]] })
 const SECOND = op(2, { writes: [['k', 'second', 'first']] })
 const LOST = op(3, { writes: [['k', 'lost', 'first']] })
-const TOLD = op(4, { status: 'failed', reportsLoss: true })
+const REPORTED = op(4, { status: 'failed', reportsLoss: true })
 const read = (shown: string | null, more: Partial<Noted> = {}) => op(5, { reads: [['k', shown]], primaries: ['behind'], ...more })
 
 /** The broken rules, or else the excuses that were used. */
@@ -75,7 +75,7 @@ describe('the rule for rival timelines', () => {
     ['read-your-writes', unaided],
     ['read-your-writes', { path: 'transaction' }],
   ])(
-    '%s: a reader who cannot be told (%j) misses only what the primary lacked, and only outside the model',
+    '%s: a reader that cannot get a loss report (%j) misses only what the primary lacked, and only outside the model',
     async (rule, more) => {
       expect(await judge([FIRST, SECOND, read('first', more)], ['one-timeline'])).toBe('excuse rival-timeline')
       expect(await judge([FIRST, SECOND, read('first', more)], ['durability'])).toBe(rule)
@@ -84,13 +84,13 @@ describe('the rule for rival timelines', () => {
     },
   )
 
-  test("a token's holder must be told, after the write and before the read", async () => {
+  test("a token's holder must get the loss report after the write and before the read", async () => {
     const verdictOn = (...reports: Noted[]) => judge([FIRST, SECOND, ...reports, read('first')], ['one-timeline'])
-    expect(await verdictOn(TOLD)).toBe('excuse rival-timeline')
+    expect(await verdictOn(REPORTED)).toBe('excuse rival-timeline')
     expect(await verdictOn()).toBe('read-your-writes')
     for (const wrong of [BOB, { start: 0, end: 1 }, { start: 60, end: 61 }])
-      expect(await verdictOn({ ...TOLD, ...wrong })).toBe('read-your-writes')
-    expect(await judge([FIRST, SECOND, TOLD, read('first')])).toBe('read-your-writes')
+      expect(await verdictOn({ ...REPORTED, ...wrong })).toBe('read-your-writes')
+    expect(await judge([FIRST, SECOND, REPORTED, read('first')])).toBe('read-your-writes')
   })
 
   test('a write builds on what its primary had', async () => {
@@ -108,7 +108,7 @@ test('an in-doubt commit is owed if it was visible before its error, and the pri
 })
 
 test('before the report, only a transaction or a device without the position may miss a lost write', async () => {
-  const verdictOn = (more: Partial<Noted>) => judge([FIRST, LOST, read('first', more), { ...TOLD, start: 60, end: 61 }])
+  const verdictOn = (more: Partial<Noted>) => judge([FIRST, LOST, read('first', more), { ...REPORTED, start: 60, end: 61 }])
   expect(await verdictOn({ path: 'transaction' })).toBe('excuse lost-in-transaction')
   expect(await verdictOn({ device: 'phone', unaided: true })).toBe('excuse lost-before-device-knew')
   for (const more of [{ device: 'phone' }, { unaided: true }]) expect(await verdictOn(more)).toBe('read-your-writes')

@@ -91,12 +91,12 @@ export function mayMiss(read: Noted, write: Write, held: 'position' | 'doubt' | 
   if (isUnknown && held === 'position' && by.unstored && read.lacksFloor) return excuse('floor-dropped')
   if (!truth.isKept(key, value))
     return (isInTransaction && excuse('lost-in-transaction')) || (isUnknown && excuse('lost-before-device-knew'))
-  const mustBeTold = held === 'position' && !isInTransaction && !isUnknown
-  const isLacked = !mustBeTold && truth.lacked(read.primaries, key, value)
-  return (isLacked || (held !== 'nothing' && wasTold(read, by, facts))) && excuse('rival-timeline')
+  const mustBeReported = held === 'position' && !isInTransaction && !isUnknown
+  const isLacked = !mustBeReported && truth.lacked(read.primaries, key, value)
+  return (isLacked || (held !== 'nothing' && hasLossReport(read, by, facts))) && excuse('rival-timeline')
 }
 
-function wasTold(read: Noted, by: Noted, { operations }: Facts): boolean {
+function hasLossReport(read: Noted, by: Noted, { operations }: Facts): boolean {
   return operations.some(
     ({ session, reportsLoss, start, end }) =>
       reportsLoss === true && session === read.session && start <= (read.end ?? read.start) && by.start <= end!,

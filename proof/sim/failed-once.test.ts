@@ -76,13 +76,13 @@ test.each([
   expect(operations).toBeGreaterThan(10)
 })
 
-test('seed 314956: a region fails over while a request waits for it, and the next request tells of that loss', async () => {
+test('seed 314956: a region fails over while a request waits for it, and the next request reports that loss', async () => {
   const { violations, records } = await playRegions(STORED.find(each => each.seed === 314956))
   expect(violations).toEqual([])
   expect(records.filter(each => each.type === 'op' && each.session === 't1' && each.reportsLoss)).toHaveLength(2)
 })
 
-test('seed 997192: a primary tells which writes have arrived, and dies before it tells its position', async () => {
+test('seed 997192: a primary reports which writes have arrived, and dies before it returns its position', async () => {
   const { violations, operations } = await playRegions(STORED.find(each => each.seed === 997192))
   expect([violations, operations]).toEqual([[], 22])
 })
@@ -97,7 +97,7 @@ test('seed 2100977: a new device cannot ask a region, goes there, and comes back
   expect([violations, operations]).toEqual([[], 12])
 })
 
-test('seed 5201025: a failover loses what a user has only read, and he is told once', async () => {
+test('seed 5201025: a failover loses what a user has only read, and the loss is reported once', async () => {
   const { violations, records } = await playRegions(STORED.find(each => each.seed === 5201025))
   expect(violations).toEqual([])
   expect(records.filter(each => each.type === 'op' && each.session === 't1' && each.reportsLoss)).toHaveLength(1)
@@ -108,7 +108,7 @@ test("seed 9102088: a new device's first request fails, and a failover loses a w
   expect([violations, operations]).toEqual([[], 11])
 })
 
-test('of a lost tail, only the inherited commits count as untold', () => {
+test('of a lost tail, only the inherited commits count as unreported', () => {
   const losses = new SilentLosses()
   const reused = new ReusedNumbers({ losses } as SimWorld)
   const commitOn = (name: string, number: bigint) => {

@@ -83,7 +83,7 @@ export class Recorder {
 }
 
 /** Fields that do not go into the record, or not always. */
-const UNTOLD: ReadonlySet<keyof Noted> = new Set([
+const UNRECORDED: ReadonlySet<keyof Noted> = new Set([
   'user',
   'device',
   'doubted',
@@ -115,7 +115,7 @@ const UNTOLD: ReadonlySet<keyof Noted> = new Set([
 export function recordOf(noted: Noted, joined: boolean): OperationRecord {
   const record: Record<string, unknown> = { type: 'op' }
   let name: keyof Noted
-  for (name in noted) if (!UNTOLD.has(name)) record[name] = noted[name]
+  for (name in noted) if (!UNRECORDED.has(name)) record[name] = noted[name]
   if (noted.fromOwnCache && (joined || noted.user === undefined)) record.fromOwnCache = true
   return record as unknown as OperationRecord
 }

@@ -19,12 +19,12 @@ const LOOKED_AT = 50
 /** The number of seeds in one report. A message for each seed would cost a tenth of the time. */
 const REPORT_EVERY = 16
 
-async function work(tell: (message: WorkerMessage) => void): Promise<void> {
+async function work(post: (message: WorkerMessage) => void): Promise<void> {
   let tally = new Tally()
   let played = 0
   let operations = 0
   const flush = () => {
-    if (played > 0) tell({ kind: 'played', seeds: played, ops: operations, coverage: tally.coverage })
+    if (played > 0) post({ kind: 'played', seeds: played, ops: operations, coverage: tally.coverage })
     tally = new Tally()
     played = operations = 0
   }
@@ -44,7 +44,7 @@ async function work(tell: (message: WorkerMessage) => void): Promise<void> {
       if (report.violations.length === 0) continue
       // Set the stop flag here. With a message to the run, other seeds would start in the meantime.
       if (Atomics.add(board, SLOT.failed, 1) + 1 >= maxFailures) Atomics.store(board, SLOT.stop, 1)
-      tell({ kind: 'failed', report: { ...report, coverage: {} } })
+      post({ kind: 'failed', report: { ...report, coverage: {} } })
       flush()
     }
     if (played >= REPORT_EVERY) flush()

@@ -188,12 +188,12 @@ export class ErrorBudget {
   #settle(name: AlertName, burn: Burn | undefined, describe: (burn: Burn) => string): void {
     const active = this.#active.get(name)
     if (burn === undefined) {
-      if (active !== undefined) this.#tell({ ...active, state: 'resolved', message: `${name}: over` })
+      if (active !== undefined) this.#report({ ...active, state: 'resolved', message: `${name}: over` })
       return
     }
     const alert: Alert = { db: this.#db.name, name, state: 'firing', severity: burn.severity, message: describe(burn), burn }
     if (active?.severity === burn.severity) this.#active.set(name, alert)
-    else this.#tell(alert)
+    else this.#report(alert)
   }
 
   #lookAtRegions(now: number): void {
@@ -215,11 +215,11 @@ export class ErrorBudget {
       const state = known ?? new Hysteresis(this.objective.regionLagMs)
       this.#lags.set(region, state)
       const lag = lagMs.get(region) ?? 0
-      if (state.update(lag, now)) this.#tell(regionAlert(this.#db.name, region, state.raised, lag))
+      if (state.update(lag, now)) this.#report(regionAlert(this.#db.name, region, state.raised, lag))
     }
   }
 
-  #tell(alert: Alert): void {
+  #report(alert: Alert): void {
     if (alert.state === 'firing') this.#active.set(alert.name, alert)
     else this.#active.delete(alert.name)
     publish('tidemark:alert', () => alert)

@@ -45,7 +45,7 @@ export class User {
   readonly #writes: boolean
   #rounds = 0
   #written = 0
-  #tellings = 0
+  #lossReports = 0
   /** Writes that the checker does not have yet. They are recorded after the next read: see `severalRegions`. */
   #unsettled: Operation[] = []
   /** The value that this user wrote last. */
@@ -128,7 +128,7 @@ export class User {
       const end = performance.now()
       if (lacksEarlier) {
         // Earlier writes arrive later, and meet this one. Any of them may win. So none of them binds what follows.
-        this.#wasTold()
+        this.#noteLossReport()
         recorder.add({ ...operation, session: this.#session, end, status: 'ok', writes: [[key, value]], reportsLoss: true })
         this.#beginAnew()
       } else if (severalRegions)
@@ -143,7 +143,7 @@ export class User {
         error: wordsOf(error),
         reportsLoss,
       })
-      if (reportsLoss) this.#wasTold()
+      if (reportsLoss) this.#noteLossReport()
     }
   }
 
@@ -163,7 +163,7 @@ export class User {
     const measured = recorder.of(name)
     try {
       const { value, outcome } = await this.#client.read(key)
-      const isTold = outcome.possiblyLost || (hasNoToken === true && outcome.guarantee === 'eventual')
+      const isLossReported = outcome.possiblyLost || (hasNoToken === true && outcome.guarantee === 'eventual')
       recorder.add({
         ...operation,
         status: 'ok',
@@ -172,10 +172,10 @@ export class User {
         achieved: outcome.possiblyLost && !severalRegions ? operation.asked : outcome.guarantee,
         // A region that cannot be reached may have the user's writes.
         mayDegrade: operation.mayDegrade || severalRegions === true,
-        reportsLoss: isTold,
+        reportsLoss: isLossReported,
         fromOwnCache: outcome.node === SESSION_CACHE,
       })
-      if (isTold) this.#wasTold()
+      if (isLossReported) this.#noteLossReport()
       this.#settle()
       if (this.#isWarm) measured.fencedMs.push(performance.now() - start)
       this.#measure(outcome)
@@ -184,7 +184,7 @@ export class User {
       const words = wordsOf(error)
       const reportsLoss = error instanceof LostWriteError
       recorder.add({ ...operation, status: 'failed', error: words, reportsLoss })
-      if (reportsLoss) this.#wasTold()
+      if (reportsLoss) this.#noteLossReport()
       measured.refused++
       measured.error ??= words
       return undefined
@@ -192,7 +192,7 @@ export class User {
   }
 
   /** Notes that the user was told that writes may be lost. */
-  #wasTold(): void {
+  #noteLossReport(): void {
     const { recorder, severalRegions } = this.#context
     recorder.of(this.#path.name).told++
     this.#unsettled = this.#unsettled.map(write => ({ ...write, reads: [] }))
@@ -201,7 +201,7 @@ export class User {
 
   /** Records the user's further requests as a new session. So the checker no longer expects the earlier writes in them. */
   #beginAnew(): void {
-    this.#session = `${this.#name}, told ${++this.#tellings} times`
+    this.#session = `${this.#name}, told ${++this.#lossReports} times`
   }
 
   #settle(): void {

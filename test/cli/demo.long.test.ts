@@ -151,7 +151,7 @@ describe('the page', () => {
     leaving.abort()
   })
 
-  test('the lag changes when it is told to, and takes effect', async () => {
+  test('the lag can be changed, and the change takes effect', async () => {
     await settings({ policy: 'any replica', lagMs: '60000' })
     expect((await state()).lagMs).toBe(60_000)
     const author = new Browser(url, NO_SIGNAL)

@@ -79,7 +79,7 @@ describeEachFlavor('the commands', flavor => {
     expect(stdout).toMatch(finding)
   })
 
-  test('status tells a primary in maintenance from a missing one', async () => {
+  test('status distinguishes a primary in maintenance from a missing one', async () => {
     await cluster.query('primary', 'SET GLOBAL read_only = ON')
     onTestFinished(async () => void (await cluster.query('primary', 'SET GLOBAL read_only = OFF')))
     const { stdout } = await cli.run(['status', ...urls()])

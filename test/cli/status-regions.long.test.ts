@@ -76,7 +76,7 @@ test('a region without its primary is named, and a server that does not answer b
   expect(code).toBe(1)
 })
 
-test('writes that do not arrive are told, although every server and subscription seems well', async () => {
+test('writes that do not arrive are reported, although every server and subscription seems healthy', async () => {
   const [{ system }] = (await sql('us', 'SELECT system_identifier::text AS system FROM pg_control_system()')) as [
     { system: string },
   ]
@@ -116,7 +116,7 @@ test('tables that users may edit in three regions need a rule which version wins
   await client.query('DROP TRIGGER newest ON photos')
 })
 
-test('a missing right on the table of positions is told', async () => {
+test('a missing privilege on the table of positions is reported', async () => {
   await sql('eu', 'REVOKE INSERT ON tidemark_regions FROM app')
   expect(await found(...urls('eu'))).toEqual([
     `${hostOf('eu', 'primary')}: role "app" lacks the privilege INSERT on the table tidemark_regions`,
@@ -124,7 +124,7 @@ test('a missing right on the table of positions is told', async () => {
   await sql('eu', 'GRANT INSERT ON tidemark_regions TO app')
 })
 
-test('a disabled subscription is told, also with the servers of one region', async () => {
+test('a disabled subscription is reported, also with the servers of one region', async () => {
   const eu = hostOf('eu', 'primary')
   await sql('eu', 'ALTER SUBSCRIPTION from_us DISABLE')
   expect(await found(...urls('eu'))).toEqual([`${eu}: the subscription from_us is disabled`])
@@ -133,7 +133,7 @@ test('a disabled subscription is told, also with the servers of one region', asy
   await expect.poll(() => found(...urls('eu')), { timeout: 20_000 }).toEqual([])
 })
 
-test('a duplicate key that stops a subscription is told, with the number of errors', async () => {
+test('a duplicate key that stops a subscription is reported, with the number of errors', async () => {
   const eu = hostOf('eu', 'primary')
   await regions.partition('eu', 'us')
   await sql('eu', 'INSERT INTO photos VALUES (1)')
@@ -146,7 +146,7 @@ test('a duplicate key that stops a subscription is told, with the number of erro
   await expect.poll(() => found(...urls('eu'), ...urls('us')), { timeout: 30_000 }).toEqual([])
 }, 90_000)
 
-test('a standby that stops the replication to other regions is told', async () => {
+test('a standby that stops the replication to other regions is reported', async () => {
   await regions.cluster('us').stop('replica-1')
   const us = hostOf('us', 'primary')
   expect(await found(urls('us')[0]!)).toEqual([
@@ -156,7 +156,7 @@ test('a standby that stops the replication to other regions is told', async () =
   await expect.poll(() => found(urls('us')[0]!), { timeout: 20_000 }).toEqual([])
 })
 
-test('a missing subscription is told, and one that lacks tidemark_regions', async () => {
+test('a missing subscription is reported, and one that lacks tidemark_regions', async () => {
   const eu = hostOf('eu', 'primary')
   await sql('eu', 'ALTER SUBSCRIPTION from_us DROP PUBLICATION tidemark_regions WITH (refresh = true)')
   expect((await found(...urls('eu'), ...urls('us'))).sort()).toEqual([

@@ -132,7 +132,7 @@ describe('findings', () => {
     )
   })
 
-  test('long conflicts are none when the primary is told what the standby reads', () => {
+  test('long conflicts are no finding when the standby sends feedback to the primary', () => {
     const settings = { max_standby_streaming_delay: '-1', hot_standby_feedback: 'on' }
     expect(findingsOf([primary(), standby({ settings })])).toEqual([])
   })
@@ -264,7 +264,7 @@ describe('tidemark status', () => {
     expect(findings.map(({ found }) => found).join()).toContain('is not used: its connections open the database "template1"')
   })
 
-  test('a primary without positions is told', () => {
+  test('a primary without positions is reported', () => {
     expect(findingsOf([primary({}, { applied: undefined })])[0]!.found).toBe('refuses position queries')
   })
 

@@ -79,7 +79,7 @@ describe('tidemark token', () => {
     expect(JSON.parse(stdout)).toMatchObject({ signature: 'refused', reason, writes: [{ lsn: '16/B374D848' }] })
   })
 
-  test('tells whom a token is bound to only by being asked about somebody', async () => {
+  test("reveals a token's user only by confirming a given name", async () => {
     const env = { TIDEMARK_SECRET: SECRET }
     const [nobody, ada, bob] = await Promise.all([
       cli.run(['token', bound], env),

@@ -126,7 +126,7 @@ describe('the terminal', () => {
     expect(printable('a\x1b[2Jb\u202ec')).toBe('a\\u{1b}[2Jb\\u{202e}c')
   })
 
-  test('tells durations in the unit that fits', () => {
+  test('prints durations in the unit that fits', () => {
     expect([0.04, 9.96, 35, 1_200, 300_000, 10_800_000, 1e9].map(duration)).toEqual([
       '0.0 ms',
       '10.0 ms',

@@ -314,7 +314,7 @@ describe('on a cluster that was there before', () => {
     expect(json(allowed)).toMatchObject({ conclusive: true, violations: 0 })
   })
 
-  test('tells of a schema that a killed run has left', LONG, async () => {
+  test('reports a schema that a killed run has left', LONG, async () => {
     await cluster.lag('replica-1', 1_000)
     await cluster.query('primary', 'create schema tidemark_verify_00000000deadbeef')
     const { code, stdout, stderr } = await cli.run(['verify', ...urls(), '--duration', '3'])

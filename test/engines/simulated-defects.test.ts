@@ -122,7 +122,7 @@ describe("a caller's deadline ends", () => {
   })
 })
 
-test('who gives up before a loss can be told is told by the next read', async () => {
+test('if a caller gives up before a loss can be reported, the next read reports it', async () => {
   const { cluster, db, during, pass } = await opened(physical, { lostWrites: 'error' })
   for (const id of ['b', 'c']) cluster.cut('a', id)
   const session = db.session()

@@ -139,7 +139,7 @@ describe('a client with an API key and without a token', () => {
     expect(answer.all('cache-control')).toEqual(['private, max-age=60'])
   })
 
-  test('keeps its two tokens on a public page, unless that page has told of their loss', async () => {
+  test('keeps its two tokens on a public page, unless that page has reported their loss', async () => {
     const jar = new Jar()
     for (const answer of [await ask('write', {}), await ask('write', {})]) jar.take(answer)
     expect((await ask('read', PUBLIC, 'GET', jar.headers)).tokenCookies).toEqual([])

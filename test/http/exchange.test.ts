@@ -359,28 +359,28 @@ describe('any interleaving of requests and answers', () => {
   function play(holder: Holder, plan: readonly Step[]): string | undefined {
     const { open } = begin()
     const log = [at(1, 'one'), at(1, 'two')]
-    const pending: { readonly response: Headers; readonly user: User; readonly told: Position }[] = []
+    const pending: { readonly response: Headers; readonly user: User; readonly committed: Position }[] = []
     const owed = new Map<User, Position>()
     for (const step of plan) {
       if (step.kind === 'request') {
         const { user } = step
         const { session, apply } = open(holder.request(), { user })
-        let told = Position.zero
+        let committed = Position.zero
         if (step.work === 'write' || step.work === 'lose-the-answer') {
           const { lineage, offset } = log[step.lineage]!.entries[0]!
-          told = log[step.lineage] = Position.at(lineage, offset + 1n)
-          if (step.work === 'write') void session.wrote(told)
+          committed = log[step.lineage] = Position.at(lineage, offset + 1n)
+          if (step.work === 'write') void session.wrote(committed)
           else session.causal.doubt()
         } else if (step.work === 'read-primary') session.settle(log[0]!.join(log[1]!), session.causal.doubts)
         const response = new Headers()
         apply(response)
-        pending.push({ response, user, told })
+        pending.push({ response, user, committed })
       } else if (pending.length > 0) {
         const which = step.which % pending.length
-        const { response, user, told } = pending[which]!
+        const { response, user, committed } = pending[which]!
         if (!step.again) pending.splice(which, 1)
         holder.take(response)
-        owed.set(user, told.join(owed.get(user) ?? Position.zero))
+        owed.set(user, committed.join(owed.get(user) ?? Position.zero))
       }
     }
     for (const [user, position] of owed) {
@@ -536,7 +536,7 @@ describe('a handler that writes, and then throws', () => {
     ['an error', new Error('broken'), {}],
     ['null', null, {}],
     ['a redirect, while tokens travel only in headers', { status: 303 }, { carrier: 'header' }],
-  ] as const)('%s: the log tells of the lost token', async (_, thrown, options) => {
+  ] as const)('%s: the log reports the lost token', async (_, thrown, options) => {
     const { caught, cookies, warnings } = await thrownBy(thrown, options)
     expect(caught).toBe(thrown)
     expect(cookies).toEqual([])

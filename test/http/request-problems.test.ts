@@ -48,7 +48,7 @@ test('one client that drops its token shows among good browsers', async () => {
 })
 
 test.each([
-  ['is told', {}, 1],
+  ['causes a warning', {}, 1],
   ['does no harm with a store', { store: memoryTokenStore() }, 0],
 ])('a forwarded older cookie %s', async (_, config, lines) => {
   const { log, call, browser } = await dryRun({ user: () => 'ann' }, config)

@@ -189,29 +189,32 @@ test('a dry run names a precaution only where it keeps the read from a replica',
   expect(db.reasons().map(({ reason }) => reason)).toEqual(expect.arrayContaining(['may-write', 'no-token', 'outlives-request']))
 })
 
-test.skipIf(chromiumMissing)('a page on another origin sees its writes with a bearer token, and is told of without', async () => {
-  const { db, log } = await lagging()
-  const cors = (req, res, next) => {
-    res.set({ 'access-control-allow-origin': '*', 'access-control-allow-headers': 'authorization' })
-    return req.method === 'OPTIONS' ? res.end() : next()
-  }
-  const api = await serve(express().use(readYourWrites(db), cors, nodeHandler(db)))
-  const site = await serve((_, res) => res.end('<p>site'))
-  const browser = await launch()
-  onTestFinished(() => Promise.all([browser.close(), api.close(), site.close()]))
-  const page = await browser.newPage()
-  await page.goto(site.origin)
-  const saveAndLoad = async ([origin, id, headers]) => {
-    await fetch(`${origin}/?do=write&id=${id}`, { method: 'POST', headers })
-    return (await (await fetch(`${origin}/?id=${id}`, { headers })).json()).found
-  }
-  for (let i = 0; i < 3; i++) {
-    expect(await page.evaluate(saveAndLoad, [api.origin, ++notes, BEARER])).toBe(true)
-    expect(await page.evaluate(saveAndLoad, [api.origin, ++notes, {}])).toBe(false)
-  }
-  expect(db.stats().requestProblems).toEqual({ 'no-token': 1, 'token-not-returned': 1 })
-  expect(log).toContainEqual(expect.stringMatching(/GET \/: .*Chrome.* may miss its own writes.*withConsistency/))
-})
+test.skipIf(chromiumMissing)(
+  'a page on another origin sees its writes with a bearer token, and a warning is logged without one',
+  async () => {
+    const { db, log } = await lagging()
+    const cors = (req, res, next) => {
+      res.set({ 'access-control-allow-origin': '*', 'access-control-allow-headers': 'authorization' })
+      return req.method === 'OPTIONS' ? res.end() : next()
+    }
+    const api = await serve(express().use(readYourWrites(db), cors, nodeHandler(db)))
+    const site = await serve((_, res) => res.end('<p>site'))
+    const browser = await launch()
+    onTestFinished(() => Promise.all([browser.close(), api.close(), site.close()]))
+    const page = await browser.newPage()
+    await page.goto(site.origin)
+    const saveAndLoad = async ([origin, id, headers]) => {
+      await fetch(`${origin}/?do=write&id=${id}`, { method: 'POST', headers })
+      return (await (await fetch(`${origin}/?id=${id}`, { headers })).json()).found
+    }
+    for (let i = 0; i < 3; i++) {
+      expect(await page.evaluate(saveAndLoad, [api.origin, ++notes, BEARER])).toBe(true)
+      expect(await page.evaluate(saveAndLoad, [api.origin, ++notes, {}])).toBe(false)
+    }
+    expect(db.stats().requestProblems).toEqual({ 'no-token': 1, 'token-not-returned': 1 })
+    expect(log).toContainEqual(expect.stringMatching(/GET \/: .*Chrome.* may miss its own writes.*withConsistency/))
+  },
+)
 
 test("a POST's reads run on the primary beside a current replica, unless they ask for replicas", async () => {
   const { db } = await lagging()
@@ -271,7 +274,7 @@ test('without a primary, only a GET that lacks its token reads from a replica', 
   expect((await session.query(`delete from rule_notes where id = ${id}`)).rowCount).toBe(1)
 })
 
-test('a POST is told of a lost write, by its token or by the token store', async () => {
+test('a POST reports a lost write, by its token or by the token store', async () => {
   const { db } = await lagging({ store: memoryTokenStore(), lostWrites: 'error' })
   await cluster.stop('replica-1')
   const writer = db.session(undefined, { user: 'ann' })

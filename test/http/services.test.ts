@@ -156,7 +156,7 @@ describe('an answer that is lost', () => {
     })
   })
 
-  test('a token that cannot be read may tell of a write', async () => {
+  test('a token that cannot be read may stand for a write', async () => {
     const { here, origin } = await begin()
     const other = new TestDatabase({ secret: 'another secret, just as long' })
     const stranger = await serve(

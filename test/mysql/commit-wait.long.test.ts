@@ -56,7 +56,7 @@ describeEachFlavor('commit wait', flavor => {
         await expect(connection.query(ADD, [id])).rejects.toThrow(/Duplicate/)
       },
     ],
-  ])('another process sees what the answer has told of: %s', async (_, write) => {
+  ])('another process sees what the response has revealed: %s', async (_, write) => {
     const [reader, writer, id] = [await open(), await open(), ++ids]
     const connection = await writer.pool.promise().getConnection()
     await untilReplicaServes(reader)

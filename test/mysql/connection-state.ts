@@ -111,14 +111,14 @@ export function describeConnectionState(flavor: MysqlFlavor, clusterOf: () => Cl
       expect([await stored('José'), await untilServedBy(author, REPLICA, READ)]).toEqual([1, [1]])
     })
 
-    test('writes that its autocommit = 0 leaves uncommitted are told', async () => {
+    test('writes that its autocommit = 0 leaves uncommitted are logged', async () => {
       await setGlobal('primary', 'init_connect', 'SET autocommit = 0')
       const { db, log } = await open(clusterOf(), ALONE, 'modest')
-      const told = () => log.filter(line => line.includes('rolled them back')).length
+      const countLines = () => log.filter(line => line.includes('rolled them back')).length
       await inCheckout(db, "INSERT INTO orders (code) VALUES ('open 1')", 'COMMIT', 'SELECT 1 FROM orders')
-      expect(told()).toBe(0)
+      expect(countLines()).toBe(0)
       await db.session().query("INSERT INTO orders (code) VALUES ('open 2')")
-      expect([told(), await scalar(db.session(), "SELECT COUNT(*) FROM orders WHERE code LIKE 'open %'")]).toEqual([1, 1])
+      expect([countLines(), await scalar(db.session(), "SELECT COUNT(*) FROM orders WHERE code LIKE 'open %'")]).toEqual([1, 1])
     })
   })
 

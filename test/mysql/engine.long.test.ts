@@ -229,8 +229,8 @@ describeEachFlavor('the engine', flavor => {
       await db.session().query('INSERT INTO t VALUES (?, 1)', [++ids])
       expect(await cluster.query('primary', READ, [ids])).toEqual([{ v: 1 }])
       await db.session().query('USE other')
-      const told = log.filter(line => line.includes('getConnection()')).map(line => line.split(' …')[0])
-      expect(told).toEqual(['"USE', '"SET TIME_ZONE', '"SET NAMES', '"START'])
+      const logged = log.filter(line => line.includes('getConnection()')).map(line => line.split(' …')[0])
+      expect(logged).toEqual(['"USE', '"SET TIME_ZONE', '"SET NAMES', '"START'])
     })
   })
 

@@ -22,7 +22,7 @@ async function started(options: StartMysqlClusterOptions) {
 const problemOf = (db: Tidemark, node: string) => db.status().find(each => each.node === node)!.problem ?? ''
 
 describeEachFlavor('a failover', flavor => {
-  test('a lost write is told once, and neither a replica nor the store that was ahead is believed', async () => {
+  test('a lost write is reported once, and neither a replica nor the store that was ahead is believed', async () => {
     const cluster = await started({ flavor, replicas: 2 })
     const stores: TokenStore[] = []
     const { db } = await open(cluster, { store: query => stores[stores.push(mysqlTokenStore()(query)) - 1]! })

@@ -57,7 +57,7 @@ describeEachFlavor('libraries', flavor => {
   )
 
   test.each([
-    ['is told that it is dropped, with a checkout for each statement', { maxUses: 1 }, 0, 1],
+    ['is dropped with a warning, with a checkout for each statement', { maxUses: 1 }, 0, 1],
     ['lasts on a pool of one connection, as for migrations', { max: 1 }, 1, 0],
   ])('a SET of Sequelize %s', async (_, pool, children, warnings) => {
     const log: string[] = []

@@ -175,7 +175,7 @@ describeEachFlavor('the pool', flavor => {
       expect(await withConnection(db, connection => one(connection, `/* tidemark: primary */ ${look}`))).toBe(others)
     })
 
-    test('tells of its previous statement, wherever that ran', async () => {
+    test('describes its previous statement, wherever that ran', async () => {
       const db = await kit.open()
       await withConnection(db, async connection => {
         await connection.query('SELECT * FROM digits WHERE n < 4')

@@ -64,7 +64,7 @@ describeEachFlavor('behind one address', flavor => {
     expect(await cluster.query('replica-1', 'SELECT id FROM t WHERE id = 3')).toHaveLength(1)
   })
 
-  test('after a restore from a snapshot, a lost write is told once', async () => {
+  test('after a restore from a snapshot, a lost write is reported once', async () => {
     const [row] = await cluster.query<{ folder: string }>('primary', 'SELECT @@datadir AS folder')
     const folder = resolve(row!.folder)
     const session = async (token?: string) => (await open(cluster, { replicas: [] })).db.session(token)
@@ -78,7 +78,7 @@ describeEachFlavor('behind one address', flavor => {
     renameSync(`${folder}.copy`, folder)
     await cluster.start('primary')
     const back = await session(author.token())
-    for (const isTold of [true, false])
-      expect([await scalar(back, READ, [4]), back.lastOutcome?.possiblyLost]).toEqual([0, isTold])
+    for (const reportsLoss of [true, false])
+      expect([await scalar(back, READ, [4]), back.lastOutcome?.possiblyLost]).toEqual([0, reportsLoss])
   })
 })

@@ -50,7 +50,7 @@ describeEachFlavor('tables that replicas lack', flavor => {
     expect([await counted(db, 'recent'), log]).toEqual([[0, REPLICA], []])
   })
 
-  test('a user who is not shown the filters is told, and status promises nothing', async () => {
+  test('a user that cannot see the filters gets a warning, and status promises nothing', async () => {
     const { db, log } = await open(cluster, {}, 'modest')
     expect([await counted(db, 'logins'), log]).toEqual([
       [0, REPLICA],

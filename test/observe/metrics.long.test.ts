@@ -154,7 +154,7 @@ test('a second database of one name is refused by a registry, since both would c
   }
 })
 
-test("OpenTelemetry's reader collects the same numbers, and the active span is told", async () => {
+test("OpenTelemetry's reader collects the same numbers, and the active span gets attributes", async () => {
   const exporter = new InMemoryMetricExporter(AggregationTemporality.CUMULATIVE)
   const provider = new MeterProvider({
     readers: [new PeriodicExportingMetricReader({ exporter, exportIntervalMillis: 3_600_000 })],
@@ -262,10 +262,10 @@ async function tracing(attributes: Record<string, unknown>) {
   }
   const { BasicTracerProvider } = await import('@opentelemetry/sdk-trace-base')
   const span = new BasicTracerProvider().getTracer('test').startSpan('request')
-  const told = span.setAttributes.bind(span)
+  const setAttributes = span.setAttributes.bind(span)
   span.setAttributes = more => {
     Object.assign(attributes, more)
-    return told(more)
+    return setAttributes(more)
   }
   return { AsyncLocalStorageContextManager: manager as never, span }
 }

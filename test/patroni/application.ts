@@ -78,13 +78,13 @@ export class Application {
   async #once(): Promise<void> {
     const session = this.#db.session()
     const note = (await session.query<Note & Record<string, unknown>>(SAVE, [++this.lastId])).rows[0]!
-    const told = { note, token: session.token()!, at: performance.now() }
-    if (session.history.uncertain) return void this.withoutPosition.push(told)
-    this.acknowledged.push(told)
+    const write = { note, token: session.token()!, at: performance.now() }
+    if (session.history.uncertain) return void this.withoutPosition.push(write)
+    this.acknowledged.push(write)
     // Another request of the same user, which carries the token.
-    const found = await read(this.#db, told).catch(() => undefined)
-    if (found?.possiblyLost) this.reported.push(told)
-    else if (found !== undefined && !found.isThere) this.broken.push(told)
+    const found = await read(this.#db, write).catch(() => undefined)
+    if (found?.possiblyLost) this.reported.push(write)
+    else if (found !== undefined && !found.isThere) this.broken.push(write)
   }
 }
 

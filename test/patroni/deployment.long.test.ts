@@ -93,11 +93,12 @@ describe.skipIf(missing !== undefined)(
     }, TIMEOUT_MS)
 
     afterEach(({ task }) => {
-      const told = (codes: string[]) => (codes.length === 0 ? '0' : `${codes.length} (${[...new Set(codes)].join(', ')})`)
-      const ofProxies = `${told(clients.failures.splice(0))} of ${clients.statements} statements through the proxies`
+      const describeCodes = (codes: string[]) =>
+        codes.length === 0 ? '0' : `${codes.length} (${[...new Set(codes)].join(', ')})`
+      const ofProxies = `${describeCodes(clients.failures.splice(0))} of ${clients.statements} statements through the proxies`
       if (clients.statements > 0)
         console.info(
-          `Failed: ${ofProxies}, and ${told(application.failures.splice(0).map(({ code }) => code))} writes of the library`,
+          `Failed: ${ofProxies}, and ${describeCodes(application.failures.splice(0).map(({ code }) => code))} writes of the library`,
         )
       clients.statements = 0
       if (task.result?.state === 'fail') for (const unit of units) console.info(unit.log())
@@ -180,7 +181,7 @@ describe.skipIf(missing !== undefined)(
       expect(new Set(clients.rounds.map(({ writtenOn }) => writtenOn)).size).toBe(3)
     })
 
-    test('without a primary, a new client still reaches a proxy, and is told why', async () => {
+    test('without a primary, a new client still reaches a proxy, and gets an explanation', async () => {
       // Without its Patroni, the standby is not promoted.
       await patroni.abandon('node-2')
       await patroni.kill(leader)

@@ -84,7 +84,7 @@ describe.skipIf(patroniMissing !== undefined)(`with Patroni${patroniMissing === 
     expect(stopped).toEqual([...new Set(stopped)])
   }
 
-  function tellGap(what: string, from: number): void {
+  function printGap(what: string, from: number): void {
     const failed = [
       ...new Set(application.failures.filter(({ at }) => at >= application.acknowledged[from]!.at).map(({ code }) => code)),
     ].join(', ')
@@ -110,7 +110,7 @@ describe.skipIf(patroniMissing !== undefined)(`with Patroni${patroniMissing === 
     await until(() => primary()?.node === candidate, `${candidate} is known to be the primary`, FAILOVER_MS)
     await application.goesOn()
     expect(application.acknowledged.at(-1)!.note.port).toBe(portOf(patroni.url(candidate)))
-    tellGap('switchover', from)
+    printGap('switchover', from)
     await orders.goesOn()
     await orders.expectOnlyInFlightFailures(sql => ask(patroni.url(candidate), sql))
 
@@ -143,7 +143,7 @@ describe.skipIf(patroniMissing !== undefined)(`with Patroni${patroniMissing === 
     await patroni.kill(old)
     await until(() => primary() !== undefined && primary()!.node !== old, 'there is a new primary', FAILOVER_MS)
     await application.goesOn()
-    tellGap('failover', from)
+    printGap('failover', from)
 
     const current = primary()!
     expect(current.timeline).toBeGreaterThan(timeline)

@@ -73,7 +73,7 @@ describe('what a library knows of a client stays true', () => {
     expect(heard).toEqual([0, 1, 2])
   })
 
-  test('a replaced query() lasts as long as the mark that tells of it', async () => {
+  test('a replaced query() lasts as long as the mark that records it', async () => {
     const { pool } = await open({ pool: { max: 1 } })
     const seen: string[] = []
     for (const text of ['select 1', 'select 2']) {
@@ -204,17 +204,17 @@ describe('what a library knows of a client stays true', () => {
   test.each([
     ['db.pool', () => db.pool],
     ["a session's pool", () => db.session().pool],
-  ])('a lock that ends with the release of a client of %s is told', async (_, pool) => {
-    const told = () => warnings.filter(line => line.includes('advisory lock')).length
-    const before = told()
+  ])('a lock that ends with the release of a client of %s is logged', async (_, pool) => {
+    const countLines = () => warnings.filter(line => line.includes('advisory lock')).length
+    const before = countLines()
     await withClient(pool(), async client => {
       await client.query('select pg_advisory_lock(1)')
       await client.query('select pg_advisory_unlock(1)')
     })
     await withClient(pool(), client => client.query('select pg_try_advisory_lock($1)', [2]))
-    await until(() => told() > before, 'the lock was told')
+    await until(() => countLines() > before, 'the lock was told')
     await withClient(setup.plain.primary!, client => client.query('select pg_advisory_xact_lock(2)'))
-    expect(told()).toBe(before + 1)
+    expect(countLines()).toBe(before + 1)
   })
 })
 

@@ -100,7 +100,7 @@ test('its options lead to the primary, also after a failover', async () => {
   }
 })
 
-test('every connection that a query gets has been told by `connect`', async () => {
+test('every connection that a query gets has been announced by `connect`', async () => {
   const own = await tidemark({ nodes: [...cluster.urls], secret })
   try {
     own.pool.on('connect', client => void client.query("set application_name = 'mine'"))
@@ -183,15 +183,16 @@ describe('Tidemark.open: a pool at once', () => {
       logger,
       pool: { application_name: 'closed' },
     })
-    const told = () => warnings.filter(line => line.includes('the catalog cannot be read'))
+    const loggedLines = () => warnings.filter(line => line.includes('the catalog cannot be read'))
     try {
-      const isTold = async () => (await own.session().query('select from pg_am limit 1')).rowCount === 1 && told().length > 0
-      await until(isTold, { timeoutMs: 20_000, describe: () => 'the operator was told' })
+      const isLogged = async () =>
+        (await own.session().query('select from pg_am limit 1')).rowCount === 1 && loggedLines().length > 0
+      await until(isLogged, { timeoutMs: 20_000, describe: () => 'the operator was told' })
       await own.close()
       const isGone = async () =>
         (await plain.query("select from pg_stat_activity where application_name = 'closed'")).rowCount === 0
       await until(isGone, { timeoutMs: 20_000, describe: () => 'its connections were closed' })
-      expect(told()).toHaveLength(1)
+      expect(loggedLines()).toHaveLength(1)
     } finally {
       await locking.query('rollback')
       locking.release()
@@ -227,7 +228,7 @@ describe('Tidemark.open: a pool at once', () => {
     }
   })
 
-  test('what cannot work is told at once, or by every statement', async () => {
+  test('what cannot work is reported at once, or by every statement', async () => {
     expect(() => Tidemark.open({ secret })).toThrow(ConfigurationError)
     const [one] = cluster.urls
     const own = Tidemark.open({

@@ -93,7 +93,7 @@ describe.each(pools)('%s', (name, pool) => {
     })
   })
 
-  test('cancelling by the process id that a client was told ends its own query', async () => {
+  test('cancelling by the process id that a client was given ends its own query', async () => {
     const pools = [pool(), pool(), pool()]
     const running = pools.map(each =>
       withClient(each, async client => {
@@ -114,7 +114,7 @@ describe.each(pools)('%s', (name, pool) => {
     expect(await Promise.all(others.map(({ ended }) => ended))).toEqual(['slept', 'slept'])
   })
 
-  test('lastval and currval tell of the client that asks', async () => {
+  test('lastval and currval return the values of the calling client', async () => {
     await cluster.query('primary', 'alter table docs disable row level security')
     const clients = await Promise.all(Array.from({ length: 4 }, () => pool().connect()))
     const ids = (text: string) => Promise.all(clients.map(async client => (await client.query(text)).rows[0].id))

@@ -119,7 +119,7 @@ test('a function that reads an unlogged table runs on the primary, also if it sw
   expect((await db.session().query("SELECT peek('')")).rows).toEqual([{ peek: 'there' }])
 })
 
-test('a lock on one view keeps no other name unknown, piles up no connections, and the operator is told', async () => {
+test('a lock on one view keeps no other name unknown, piles up no connections, and a warning is logged', async () => {
   const warnings: string[] = []
   await duringLongMigration(async () => {
     db = await openDatabase(cluster, { logger: { warn: message => void warnings.push(String(message)) } })

@@ -46,7 +46,7 @@ test('a short run has every fault that was asked for, and nothing is violated', 
 const TO_THE_WRONG_REPLICA = ['--rounds', '1', '--faults', 'promoteBehind', '--json']
 
 describeEachFlavor('chaos', flavor => {
-  test('a failover to the wrong replica violates nothing, and its losses are told', { timeout: 2 * TIMEOUT_MS }, async () => {
+  test('a failover to the wrong replica violates nothing, and its losses are reported', { timeout: 2 * TIMEOUT_MS }, async () => {
     const { code, stdout, stderr } = await chaos.run(['--engine', flavor, ...TO_THE_WRONG_REPLICA])
     expect(code, stdout + stderr).toBe(0)
     expect(JSON.parse(stdout).lostReported).toBeGreaterThan(0)
@@ -63,7 +63,9 @@ test('clients of proxies miss nothing in a failover; without the guarantee they 
   expect(JSON.parse(control.stdout).violations).toBeGreaterThan(0)
 })
 
-test('three regions: travellers are told of what they miss, and all regions end equal', { timeout: TIMEOUT_MS }, async () => {
+test('three regions: the writes that travellers miss are reported, and all regions end equal', {
+  timeout: TIMEOUT_MS,
+}, async () => {
   const faults = ['partition', 'promoteLagging']
   const { code, stdout, stderr } = await chaos.run(['--regions', '--minutes', '0.4', '--faults', faults.join(), '--json'])
   const report = JSON.parse(stdout)

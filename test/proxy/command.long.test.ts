@@ -111,7 +111,7 @@ test('a scrape of an idle proxy has the state of the servers', async () => {
   await expect.poll(async () => (await fetch(`${page.url}metrics`)).text()).toMatch(/^tidemark_node_usable.*"primary".* 1$/m)
 })
 
-test('variables configure it, and its HTTP port tells how it is', async () => {
+test('variables configure it, and its HTTP port reports its health', async () => {
   const file = join(workspace.directory, 'users.txt')
   writeFileSync(file, '"ann" "secret"\r\n')
   const proxy = await start([], {
@@ -215,7 +215,7 @@ test.skipIf(pgBouncerMissing)('with PgBouncer in front, many clients share few c
   }
 })
 
-test('without a primary, the health check fails and clients are told why, and counted', async () => {
+test('without a primary, the health check fails and clients get an explanation, and are counted', async () => {
   const proxy = await start()
   const client = await open(proxy.url)
   await cluster.kill('primary')

@@ -127,7 +127,7 @@ describe('commit wait', () => {
     expect(holds).toBe(earlier)
   })
 
-  test("holds a duplicate key and a notification, which tell of another client's commit", async () => {
+  test("holds a duplicate key and a notification, which reveal another client's commit", async () => {
     const [writer, listener, id] = [await RawClient.open(proxy.url), await RawClient.open(proxy.url), ++ids]
     await listener.value('listen news')
     await pause()
@@ -334,7 +334,7 @@ describe('tokens', () => {
     expect(await (await RawClient.open(without.url)).query("set tidemark.token = 'none'")).toEqual(['E ERROR 55000', 'Z I'])
   })
 
-  test('tell of a write that a failover has lost, once', async () => {
+  test('report a write that a failover has lost, once', async () => {
     const [author, id] = [await withToken('none'), ++ids]
     await stopFlushing()
     stopFlushing = async () => {}
@@ -348,13 +348,13 @@ describe('tokens', () => {
     const client = await withToken(token)
     const warnings = async () => (await client.query(look(id))).filter(line => line[0] === 'N')
     const before = proxy.db.stats().reads.possiblyLost
-    const told: string[] = []
+    const notices: string[] = []
     const losses = async () => {
-      told.push(...(await warnings()))
-      return told.length + proxy.db.stats().reads.possiblyLost - before
+      notices.push(...(await warnings()))
+      return notices.length + proxy.db.stats().reads.possiblyLost - before
     }
     await expect.poll(losses).toBeGreaterThan(0)
-    expect(told).toEqual(['N WARNING 01000'])
+    expect(notices).toEqual(['N WARNING 01000'])
     expect(await warnings()).toEqual([])
     const writer = await withToken(`latest,${token}`)
     await expect.poll(() => writer.query(look(id))).toContain('N WARNING 01000')

@@ -172,7 +172,7 @@ describe("the error is PostgreSQL's own for", () => {
   })
 })
 
-test('the log tells that clients do not get the options of the URLs', async () => {
+test('the log warns that clients do not get the options of the URLs', async () => {
   const lines: string[] = []
   await another({
     nodes: [`${cluster.url('primary')}?options=-c%20search_path%3Dshop`],
@@ -190,7 +190,7 @@ test('the error names the cause: sslmode=prefer, or a missing password', async (
   await expect(open({ user: 'unlisted' }, proxy)).rejects.toThrow('.pgpass is not read')
 })
 
-test('the log tells of a failed login, in one line', async () => {
+test('the log reports a failed login, in one line', async () => {
   const lines: string[] = []
   const proxy = await another({ logger: { warn: line => lines.push(line) } })
   await expect(open({ user: 'jö\nrg' }, proxy)).rejects.toMatchObject({ code: '28P01' })
@@ -256,7 +256,7 @@ describe('limits', () => {
     await expect(client.query(`select '${'x'.repeat(1_000)}'`)).rejects.toMatchObject({ severity: 'FATAL', code: '08P01' })
   })
 
-  test('a client that reads only when it has sent a message that is too large gets the error, and the log tells', async () => {
+  test('a client that reads only when it has sent a message that is too large gets the error, and it is logged', async () => {
     const log: string[] = []
     const proxy = await another({ maxMessageBytes: 1_000, logger: { warn: line => log.push(line) } })
     const client = await RawClient.open(proxy.url)

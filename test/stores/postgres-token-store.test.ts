@@ -172,7 +172,7 @@ describe('a user without rights', () => {
   })
   afterAll(() => limited?.end())
 
-  test('is told the SQL to run, which helps', async () => {
+  test('gets the SQL to run, which fixes the problem', async () => {
     const store = postgresTokenStore({ table: newTable() })(queryOf(limited))
     const error = await failure(store.raise('ann', A1))
     expect(error).toBeInstanceOf(ConfigurationError)

@@ -52,7 +52,7 @@ export interface Tally {
   /** Reads that showed less than was acknowledged, without saying so. Must stay empty. */
   readonly violations: string[]
   /** Losses that were told. */
-  told: number
+  lossReports: number
   /** The control: reads without a fence that missed a write. */
   unfenced: number
   readonly errors: unknown[]
@@ -67,7 +67,7 @@ export interface Load {
 
 /** The table is `counters (author text, n int)`. */
 export function load(db: Tidemark, authors: number, name: string): Load {
-  const tally: Tally = { writes: 0, reads: 0, nodes: {}, violations: [], told: 0, unfenced: 0, errors: [], hangs: [] }
+  const tally: Tally = { writes: 0, reads: 0, nodes: {}, violations: [], lossReports: 0, unfenced: 0, errors: [], hangs: [] }
   const state = { stopped: false }
   const working = Array.from({ length: authors }, (_, i) => new Author(db, `${name} ${i}`, tally).work(state))
   return {
@@ -131,7 +131,7 @@ class Author {
     this.#tally.nodes[node] = (this.#tally.nodes[node] ?? 0) + 1
     if (shown >= this.#acknowledged) return
     if (!possiblyLost) this.#tally.violations.push(`${this.#name} on ${node}: ${shown} and not ${this.#acknowledged}`)
-    this.#tally.told++
+    this.#tally.lossReports++
     this.#acknowledged = shown
   }
 

@@ -37,7 +37,7 @@ interface Client {
   readonly name: string
   wrote: number
   seen: number
-  toTell: boolean
+  hasUnreportedLoss: boolean
 }
 
 type Commit = ReadonlyMap<string, string>
@@ -45,7 +45,7 @@ type Commit = ReadonlyMap<string, string>
 class ModelStore {
   readonly #script = new Script()
   readonly #fault: Fault | undefined
-  readonly #clients: readonly Client[] = SESSIONS.map(name => ({ name, wrote: 0, seen: 0, toTell: false }))
+  readonly #clients: readonly Client[] = SESSIONS.map(name => ({ name, wrote: 0, seen: 0, hasUnreportedLoss: false }))
   readonly #applied: number[] = Array(REPLICAS).fill(0)
   #log: Commit[] = []
   #values = 0
@@ -143,15 +143,15 @@ class ModelStore {
     this.#log = this.#log.slice(0, end)
     for (const [other, applied] of this.#applied.entries()) this.#applied[other] = Math.min(applied, end)
     for (const client of this.#clients) {
-      if (Math.max(client.wrote, client.seen) > end) client.toTell = true
+      if (Math.max(client.wrote, client.seen) > end) client.hasUnreportedLoss = true
       client.wrote = Math.min(client.wrote, end)
       client.seen = Math.min(client.seen, end)
     }
   }
 
   #report(client: Client): { readonly reportsLoss?: boolean } {
-    if (!client.toTell || this.#fault === 'lost-writes-reported') return {}
-    client.toTell = false
+    if (!client.hasUnreportedLoss || this.#fault === 'lost-writes-reported') return {}
+    client.hasUnreportedLoss = false
     return { reportsLoss: true }
   }
 }

@@ -127,13 +127,13 @@ class NaiveChecker {
   #excuseOfReads(read: OperationRecord, key: string) {
     return (value: string | null, did: OperationRecord): boolean | undefined => {
       const fate = this.#kept(key, value)
-      const told = this.#told(did, report => report.start <= read.end!)
-      if (!told || fate === true) return false
+      const isReported = this.#hasLossReport(did, report => report.start <= read.end!)
+      if (!isReported || fate === true) return false
       return fate === false ? true : undefined
     }
   }
 
-  #told(did: OperationRecord, when: (report: OperationRecord) => boolean = () => true): boolean {
+  #hasLossReport(did: OperationRecord, when: (report: OperationRecord) => boolean = () => true): boolean {
     return this.#ops.some(
       op =>
         op !== did &&
@@ -199,7 +199,7 @@ class NaiveChecker {
           precedes(write, op) &&
           readsOf(op).some(([k, v]) => k === key && this.#kept(key, v) === true),
       )
-      if (this.#told(write)) this.#add('lost-writes-reported', `${write.id} ${key}`, true)
+      if (this.#hasLossReport(write)) this.#add('lost-writes-reported', `${write.id} ${key}`, true)
       else if (again) this.#add('lost-writes-reported', `${write.id} ${key}`, false)
     }
   }

@@ -247,9 +247,9 @@ class Player {
     if (direct[0] === 'E ERROR 08P01' && isSame(direct.with(0, 'E ERROR 0A000'), proxied)) this.#seen.count(LIMITS.twoErrors)
     else if (!isSame(direct, proxied)) {
       if (!isSame(withoutEndedSettings(direct, texts), withoutEndedSettings(proxied, texts))) {
-        const told = (lines: readonly string[], { lastError }: Connection) =>
+        const describeAnswer = (lines: readonly string[], { lastError }: Connection) =>
           lines.some(isError) ? [...lines, `(${lastError})`] : lines
-        throw new Difference('the answer', told(direct, twin.direct), told(proxied, twin.proxied))
+        throw new Difference('the answer', describeAnswer(direct, twin.direct), describeAnswer(proxied, twin.proxied))
       }
       this.#seen.count(LIMITS.endedSetting)
     }

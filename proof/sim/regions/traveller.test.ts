@@ -18,7 +18,7 @@ function traveller(guarantee: Guarantee = 'read-your-writes', lost: readonly num
   return { ann, broken, writes }
 }
 
-test('a read without the last write breaks a rule, unless it tells of a loss', () => {
+test('a read without the last write breaks a rule, unless it reports a loss', () => {
   const { ann, broken, writes } = traveller()
   writes(1, 0)
   writes(2, 1)
@@ -31,7 +31,7 @@ test('a read without the last write breaks a rule, unless it tells of a loss', (
   expect(broken).toEqual(['own-writes-everywhere'])
 })
 
-test('a write on older rows must be told by the next read', () => {
+test('a write on older rows must be reported by the next read', () => {
   const { ann, broken, writes } = traveller()
   writes(1, 0)
   writes(2, 0)

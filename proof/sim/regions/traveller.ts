@@ -24,7 +24,7 @@ export class Traveller {
   /** The device's token. */
   token: string | undefined
   /** When the last request began that told him that something may be lost. */
-  toldAt = 0
+  lossReportedAt = 0
   readonly #world: Surroundings
   /** The last number that he has tried to write. */
   #tried = 0
@@ -60,19 +60,19 @@ export class Traveller {
     this.#expected = this.#acknowledged.at(-1) ?? 0
   }
 
-  /** `isTold`: the answer says that the write did not see all earlier ones. */
-  wrote(number: number, replaced: number, isTold: boolean): void {
+  /** `reportsLoss`: the answer says that the write did not see all earlier ones. */
+  wrote(number: number, replaced: number, reportsLoss: boolean): void {
     // If other regions have what was cut off here, they have all that his token names. So none of them can tell of the loss.
-    const isUntellable = () => this.#world.isLost(this.id, this.#expected) && this.#world.excuse('region-ahead')
-    if (!isTold && this.#misses(replaced) && !isUntellable())
+    const isUndetectable = () => this.#world.isLost(this.id, this.#expected) && this.#world.excuse('region-ahead')
+    if (!reportsLoss && this.#misses(replaced) && !isUndetectable())
       this.#unsaid = `his write ${number} replaced ${replaced}, although ${this.#expected} was acknowledged`
     this.#acknowledged.push(number)
     this.#expected = number
   }
 
-  /** A read of `key` has shown `number`. `isTold`: its outcome says that a write may be lost. */
-  read(key: string, number: number, isTold: boolean): void {
-    if (isTold) this.wasTold()
+  /** A read of `key` has shown `number`. `reportsLoss`: its outcome says that a write may be lost. */
+  read(key: string, number: number, reportsLoss: boolean): void {
+    if (reportsLoss) this.noteLossReport()
     if (this.#unsaid !== undefined) this.#complain('builds-on-own-writes', `${this.#unsaid}, and his next read did not tell`)
     this.#unsaid = undefined
     if (key === this.id && this.#misses(number))
@@ -86,7 +86,7 @@ export class Traveller {
   }
 
   /** He was told that something may be lost. So his next read may show less. */
-  wasTold(): void {
+  noteLossReport(): void {
     this.#unsaid = undefined
     this.#expected = 0
     this.#seen.clear()

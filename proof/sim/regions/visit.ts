@@ -40,21 +40,21 @@ export async function visit(step: VisitStep, world: RegionsWorld): Promise<void>
     const answer = await act(step, { session, traveller, region, world })
     ended = { status: 'ok', ...answer, reportsLoss: answer.reads !== undefined && session.lastOutcome?.possiblyLost === true }
   } catch (error) {
-    const isTold = error instanceof LostWriteError
-    if (isTold) traveller.wasTold()
+    const reportsLoss = error instanceof LostWriteError
+    if (reportsLoss) traveller.noteLossReport()
     ended = {
-      status: isTold || error instanceof NoPrimaryError || error instanceof NotArrivedError ? 'failed' : 'unknown',
+      status: reportsLoss || error instanceof NoPrimaryError || error instanceof NotArrivedError ? 'failed' : 'unknown',
       error: String(error),
-      reportsLoss: isTold,
+      reportsLoss,
     }
   }
   traveller.hasToken(session.token(), !session.history.uncertain && !session.causal.isUnsureOfRemote)
   if (ended.reportsLoss) {
     world.tally.add('regions: loss told')
-    if (!hasCause(world, traveller.toldAt))
+    if (!hasCause(world, traveller.lossReportedAt))
       world.complain('told-with-a-cause', `${traveller.id} was told so in ${region.plan.name}`)
     // A request asks the other regions before it waits. A loss during that wait is news for the next request.
-    traveller.toldAt = start
+    traveller.lossReportedAt = start
   }
   world.records.push({
     type: 'op',

@@ -110,7 +110,7 @@ export class DemoServer {
   async #promote(res: ServerResponse): Promise<void> {
     const { blocked } = this.#backend.failover
     if (blocked !== null) return sendText(res, 409, blocked)
-    await this.#backend.promote((message, error) => this.#web.tell(message, error))
+    await this.#backend.promote((message, error) => this.#web.logError(message, error))
     this.#web.sendState(res)
   }
 }

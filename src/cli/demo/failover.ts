@@ -59,7 +59,7 @@ export class Failover {
     const old = this.#cluster.primary
     const promoting = this.#failOver(old)
     this.#ended = promoting.then(
-      told => this.#bringBack(old, told, onError),
+      story => this.#bringBack(old, story, onError),
       () => {},
     )
     await promoting
@@ -94,16 +94,16 @@ export class Failover {
     }
   }
 
-  async #bringBack(old: string, told: string, onError: (message: string, error: unknown) => void): Promise<void> {
+  async #bringBack(old: string, story: string, onError: (message: string, error: unknown) => void): Promise<void> {
     const oldName = serverName(this.#cluster, old)
     try {
       this.#step = 'rejoining'
-      this.#story = `${told} “${oldName}” is coming back as a standby.`
+      this.#story = `${story} “${oldName}” is coming back as a standby.`
       await this.#cluster.rejoin(old)
       await this.#onStandby(old)
-      this.#story = `${told} “${oldName}” is back as a standby.`
+      this.#story = `${story} “${oldName}” is back as a standby.`
     } catch (error) {
-      this.#story = `${told} “${oldName}” could not be brought back, so there is one replica fewer.`
+      this.#story = `${story} “${oldName}” could not be brought back, so there is one replica fewer.`
       onError(`${oldName} could not be brought back`, error)
     } finally {
       this.#step = 'none'

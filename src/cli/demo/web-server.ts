@@ -7,7 +7,7 @@ import { send, sendEventStream, sendText } from './respond.js'
 const PUBLISH_MS = 250
 const MAX_WATCHERS = 50
 /** In this time, the server reports at most one error in the terminal. */
-const TELL_EVERY_MS = 5_000
+const LOG_EVERY_MS = 5_000
 
 export type Handler = (req: IncomingMessage, res: ServerResponse) => unknown
 
@@ -33,7 +33,7 @@ export class WebServer {
   readonly #watchers = new Set<ServerResponse>()
   #publisher: NodeJS.Timeout | undefined
   #published = ''
-  #toldAt = Number.NEGATIVE_INFINITY
+  #loggedAt = Number.NEGATIVE_INFINITY
   readonly #routes: ReadonlyMap<string, Handler> = new Map<string, Handler>([
     ['GET /style.css', (_, res) => send(res, 200, 'text/css', pageFile('style.css'))],
     ['GET /shared.js', (_, res) => send(res, 200, 'text/javascript', pageFile('shared.js'))],
@@ -63,11 +63,11 @@ export class WebServer {
     send(res, 200, 'application/json', JSON.stringify(this.#options.state()))
   }
 
-  /** Reports an error in the terminal, but at most one every {@link TELL_EVERY_MS} milliseconds. */
-  tell(message: string, error: unknown): void {
+  /** Reports an error in the terminal, but at most one every {@link LOG_EVERY_MS} milliseconds. */
+  logError(message: string, error: unknown): void {
     const now = performance.now()
-    if (now - this.#toldAt < TELL_EVERY_MS) return
-    this.#toldAt = now
+    if (now - this.#loggedAt < LOG_EVERY_MS) return
+    this.#loggedAt = now
     this.#options.onError(message, error)
   }
 
@@ -87,7 +87,7 @@ export class WebServer {
       else await handler(req, res)
     } catch (error) {
       if (res.destroyed) return // The visitor has gone.
-      this.tell(`${route} failed`, error)
+      this.logError(`${route} failed`, error)
       if (res.headersSent) res.destroy()
       else sendText(res, 500, 'The request failed. The demo’s terminal has the error.')
     }

@@ -58,7 +58,7 @@ describe('rule 1: positions within one life of a node', () => {
   test.each<[string, Partial<Observation>]>([
     ['position', { applied: undefined }],
     ['history', { epoch: undefined }],
-  ])('a new life that does not tell its %s has proven nothing', (_, unknown) => {
+  ])('a restarted node that does not report its %s has no known position', (_, unknown) => {
     const cluster = clusterAt(100, 80)
     const node = cluster.node('r1')
     cluster.observe(node, answer('replica', 90, 10, { incarnation: 'life 2', ...unknown }))
@@ -87,12 +87,12 @@ describe('rule 1: positions within one life of a node', () => {
     const node = cluster.node('r1')
     cluster.observe(node, answer('replica', 30, 20, { incarnation: 'life 2' }))
     const before = JSON.stringify(node, (_, value) => (typeof value === 'bigint' ? `${value}` : value))
-    let told = 0
-    cluster.onChange(() => told++)
+    let changes = 0
+    cluster.onChange(() => changes++)
     cluster.observe(node, answer('replica', 90, 10, { incarnation: 'life 1' }))
     cluster.observe(node, answer('primary', 90, 19, { epoch: 9 }))
     expect(JSON.stringify(node, (_, value) => (typeof value === 'bigint' ? `${value}` : value))).toBe(before)
-    expect(told).toBe(0)
+    expect(changes).toBe(0)
     expect(cluster.lineage).toBe(T1)
   })
 
@@ -139,10 +139,10 @@ describe('losing nodes', () => {
 
   test('a listener that has unsubscribed is not called', () => {
     const cluster = clusterAt(100, 80)
-    let told = 0
-    cluster.onChange(() => told++)()
+    let changes = 0
+    cluster.onChange(() => changes++)()
     cluster.lose(cluster.node('r1'), { reason: 'cut' })
-    expect(told).toBe(0)
+    expect(changes).toBe(0)
   })
 
   test('an event is published when a node becomes usable or unusable, and only then', () => {
@@ -530,13 +530,13 @@ describe('rule 8: there is one primary', () => {
     })
 
     test('for a primary that is cut off are heard from the standbys that follow it', () => {
-      for (const [told, primary] of [
+      for (const [decided, primary] of [
         [1, 'p'],
         [3, 'r1'],
       ] as const) {
         const cluster = clusterAt(100, 80, 100)
         cluster.observe(cluster.node('r1'), promoted(10, 0))
-        cluster.observe(cluster.node('r2'), answer('replica', 90, 20, { epoch: 2, decided: told }))
+        cluster.observe(cluster.node('r2'), answer('replica', 90, 20, { epoch: 2, decided }))
         expect(primaryOf(cluster)).toEqual(['r1', T2])
         fallSilent(cluster, 'r1')
         cluster.observe(cluster.node('p'), old(30, 2))
@@ -742,7 +742,7 @@ describe('rule 8: there is one primary', () => {
     expect(primaries).toEqual(['p', 'p', 'r1'])
   })
 
-  test('a server that does not tell its history does not become the primary', () => {
+  test('a server that does not report its timeline does not become the primary', () => {
     const cluster = newCluster(1)
     cluster.observe(cluster.node('p'), answer('primary', 100, 0, { epoch: undefined }))
     expect(cluster.primary).toBeUndefined()

@@ -19,12 +19,12 @@ test("the default limit binds a replica, and the user's limit the primary, too",
   }
 })
 
-test('a silent primary is awaited until it loses its role, and the operator is told', async () => {
+test('a silent primary is awaited until it loses its role, and a warning is logged', async () => {
   const { cluster, lateAfter } = waitingFor('p')
-  let told = 0
-  cluster.onLongWait = () => told++
+  let reports = 0
+  cluster.onLongWait = () => reports++
   cluster.lose(cluster.node('p'), { reason: 'silent' })
-  expect([await lateAfter(1_000), told]).toEqual([[], 10])
+  expect([await lateAfter(1_000), reports]).toEqual([[], 10])
   cluster.observe(cluster.node('p'), answer('replica', 100, 1_000, { incarnation: 'life 2' }))
   expect(await lateAfter(100)).toEqual(['queue', 'opening'])
 })

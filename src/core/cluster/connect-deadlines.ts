@@ -23,7 +23,7 @@ export class ConnectDeadlines {
   readonly #clock: Clock
   readonly #limit: ConnectLimit
   #isClosed = false
-  #toldAt = Number.NEGATIVE_INFINITY
+  #loggedAt = Number.NEGATIVE_INFINITY
 
   constructor(node: Node, cluster: Cluster, clock: Clock, limit: ConnectLimit) {
     this.#node = node
@@ -52,8 +52,8 @@ export class ConnectDeadlines {
       const isOtherServer = incarnation !== undefined && incarnation !== this.#node.incarnation
       if (this.#isClosed || this.#node !== this.#cluster.primary || isOtherServer) return onLate()
       timer = setDeadline(this.#clock, onDue, timeoutMs, { keepAlive })
-      if (this.#clock.now() - this.#toldAt < timeoutMs) return
-      this.#toldAt = this.#clock.now()
+      if (this.#clock.now() - this.#loggedAt < timeoutMs) return
+      this.#loggedAt = this.#clock.now()
       this.#cluster.onLongWait(timeoutMs)
     }
     let timer = setDeadline(this.#clock, onDue, timeoutMs, { keepAlive })

@@ -127,7 +127,7 @@ describe('pace', () => {
     expect((await world.askedWithin('r1', 1_000)).length).toBeLessThanOrEqual(4)
   })
 
-  test('moderate for the primary: no read waits for it, but it tells how far the others are behind', async () => {
+  test('moderate for the primary: no read waits for it, but it shows how far the others are behind', async () => {
     const world = new World()
     await world.start()
     void world.room.wait(T1, 200n, 1_000)

@@ -30,7 +30,7 @@ export function commitWaitParts<N>(
   const { pollTimeoutMs = DATABASE_DEFAULTS.pollTimeoutMs } = config
   const commitWaitMs = commitWaitMsOf(config)
   const context = { ...parts, board: boardOf(entries, byNode), pollTimeoutMs }
-  if (commitWaitMs === undefined) return { onUnheldWrite: unheldWritesTeller(context) }
+  if (commitWaitMs === undefined) return { onUnheldWrite: unheldWritesLogger(context) }
   const inSync = new InSync(commitWaitMs, {
     ...context,
     get readsFromReplicas() {
@@ -58,7 +58,7 @@ interface UnheldContext extends Parts {
 }
 
 /** For a process without commit wait: returns the function to call for each write. It warns once of processes that have it. */
-function unheldWritesTeller({ board, cluster, clock, pollTimeoutMs, log }: UnheldContext): () => void {
+function unheldWritesLogger({ board, cluster, clock, pollTimeoutMs, log }: UnheldContext): () => void {
   let dueAt = Number.NEGATIVE_INFINITY
   const check = async (primary: Node) => {
     // The monitor tells of a primary that does not answer.

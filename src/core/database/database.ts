@@ -366,7 +366,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     if (this.#closed !== undefined) return
     await this.#membership.mergeTwins()
     await this.#authority?.start()
-    this.#notices.tellProblems(patient)
+    this.#notices.logProblems(patient)
     this.#stored?.start()
     this.#expiry?.start()
     this.#notices.start(() => this.#usesReplicas, this.#ladder)

@@ -388,7 +388,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     if (arriving === undefined) return regions === undefined ? work() : work().catch(again)
     return untilAborted(arriving, signal).then(async goOn => {
       const hasAll = goOn()
-      if (mayWrite) await this.#fences.tellBeforeWrite(session!, hasAll, signal)
+      if (mayWrite) await this.#fences.reportLossBeforeWrite(session!, hasAll, signal)
       return work().catch(again)
     })
   }

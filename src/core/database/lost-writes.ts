@@ -41,7 +41,7 @@ export class LostWrites {
     if (!position.entries.some(entry => isOurs(entry.lineage))) return
     const now = this.#clock.now()
     if (lineage !== this.#lineage) {
-      this.tell()
+      this.flush()
       this.#lineage = lineage
       this.#quietUntil = now
       this.#sessions = new WeakSet()
@@ -56,11 +56,11 @@ export class LostWrites {
 
   /** Writes the log line about lost writes when it is due. */
   look(now: number): void {
-    if (this.#count > 0 && now >= this.#dueAt) this.tell()
+    if (this.#count > 0 && now >= this.#dueAt) this.flush()
   }
 
   /** Writes the log line about lost writes now, if sessions have been counted. */
-  tell(): void {
+  flush(): void {
     const count = this.#count
     if (count === 0) return
     this.#count = 0

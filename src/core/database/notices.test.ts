@@ -99,7 +99,7 @@ test('an unreachable replica causes one line; a replica that comes and goes caus
   ])
 })
 
-test('problems that existed at the start are not told again', async () => {
+test('problems that existed at the start are not logged again', async () => {
   const cluster = clusterAt(0, 0)
   cluster.lose(cluster.node('r1'), { reason: 'no answer' })
   const { lines, pass } = watch(cluster)
@@ -143,7 +143,7 @@ test('a stray causes one line, and one more when it has been a standby again for
   expect(lines.slice(1)).toEqual(['info: r2 is used again'])
 })
 
-test('a stray is not told again when all servers are asked after a pause', () => {
+test('a stray is not logged again when all servers are polled after a pause', () => {
   const cluster = clusterAt(0, 0, 0)
   const { lines } = watch(cluster)
   const enter = (at: number) => {
@@ -200,7 +200,7 @@ test('three hundred sessions that have lost a write cause one line, and later on
   expect(lines.slice(1)).toEqual([LOST('50 sessions')])
 })
 
-test('a process that ends tells the sessions that it has counted; a token of another system does not count', () => {
+test('a process that ends logs the sessions that it has counted; a token of another system does not count', () => {
   const { lines, notices } = watch(clusterAt(0, 0))
   notices.lostWrites.add({}, Position.at(`${SYSTEM}0/1`, 50n))
   notices.close()
@@ -211,7 +211,7 @@ test('a process that ends tells the sessions that it has counted; a token of ano
   expect(lines).toEqual([LOST('1 session')])
 })
 
-test('lost writes of the next failover are told without the pause', async () => {
+test('lost writes of the next failover are logged without the pause', async () => {
   const cluster = clusterAt(0, 0)
   const { clock, lines, notices, pass } = watch(cluster)
   notices.lostWrites.add({}, lost)
@@ -220,6 +220,6 @@ test('lost writes of the next failover are told without the pause', async () => 
   notices.lostWrites.add({}, lost)
   await clock.advance(10_000)
   cluster.observe(cluster.node('r1'), answer('primary', 120, clock.now(), { epoch: 2 }))
-  const told = lines.filter(line => line.includes('lost writes'))
-  expect(told).toEqual([LOST('1 session'), LOST('1 session').replace('to p', 'to r1')])
+  const logged = lines.filter(line => line.includes('lost writes'))
+  expect(logged).toEqual([LOST('1 session'), LOST('1 session').replace('to p', 'to r1')])
 })

@@ -14,7 +14,7 @@ import type { Clock } from '../support/clock.js'
 import { LostWrites } from './lost-writes.js'
 import { Outages } from './outages.js'
 import { Primaries } from './primaries.js'
-import { tellProblems } from './start-checks.js'
+import { logProblems } from './start-checks.js'
 
 const CLOCKS_DIFFER =
   "tokens seem to come from the future, so the clocks of the application's hosts differ by more than a minute. Synchronize them with NTP"
@@ -31,7 +31,7 @@ export class Notices {
   readonly #limitations = new WeakMap<Node, string>()
   #outages: Outages | undefined
   #stop: Unsubscribe | undefined
-  #clocksToldAt = Number.NEGATIVE_INFINITY
+  #clocksLoggedAt = Number.NEGATIVE_INFINITY
 
   /** `isRemoteRegion`: these are the servers of another region, where this process only reads. */
   constructor(cluster: Cluster, clock: Clock, log: OperatorLog, isRemoteRegion = false) {
@@ -53,12 +53,12 @@ export class Notices {
   }
 
   /** Logs the problems that exist at the start. Throws `ConfigurationError` when no node can be used, unless `patient`. */
-  tellProblems(patient: boolean): void {
-    for (const node of this.#cluster.nodes) this.#tellLimitation(node)
-    tellProblems(this.#cluster, message => this.#log.warn(message), { patient, isRemoteRegion: this.#isRemoteRegion })
+  logProblems(patient: boolean): void {
+    for (const node of this.#cluster.nodes) this.#logLimitation(node)
+    logProblems(this.#cluster, message => this.#log.warn(message), { patient, isRemoteRegion: this.#isRemoteRegion })
   }
 
-  /** Starts to log problems that begin or end from now on. Call it when every node was asked once, after `tellProblems`. */
+  /** Starts to log problems that begin or end from now on. Call it when every node was asked once, after `logProblems`. */
   start(usesReplicas = () => true, ladder: Ladder = []): void {
     const fallsBack = ladder.some(usesPrimary) && ladder.some(rung => rung.stuckMs !== undefined)
     const primaries = new Primaries(this.#cluster, message => this.#log.warn(message))
@@ -69,14 +69,14 @@ export class Notices {
     const stopLooking = this.#cluster.onChange(node => {
       if (this.#cluster.isIncomplete) return
       const now = this.#clock.now()
-      this.#tellLimitation(node)
+      this.#logLimitation(node)
       primaries.look(node)
       outages.look(node, now)
       this.lostWrites.look(now)
     })
     const stopListening = listen(this.#cluster.name, {
       'tidemark:token-rejected': ({ reason }) => {
-        if (reason === 'from-the-future') this.#tellOfClocks()
+        if (reason === 'from-the-future') this.#logClockSkew()
       },
     })
     this.#stop = () => {
@@ -85,7 +85,7 @@ export class Notices {
     }
   }
 
-  #tellLimitation(node: Node): void {
+  #logLimitation(node: Node): void {
     const line =
       node.refusal === undefined
         ? node.limitation
@@ -95,16 +95,16 @@ export class Notices {
     this.#log.warn(`${node.id} ${line}`)
   }
 
-  #tellOfClocks(): void {
+  #logClockSkew(): void {
     const now = this.#clock.now()
-    if (now - this.#clocksToldAt < CLOCKS_PAUSE_MS) return
-    this.#clocksToldAt = now
+    if (now - this.#clocksLoggedAt < CLOCKS_PAUSE_MS) return
+    this.#clocksLoggedAt = now
     this.#log.warn(CLOCKS_DIFFER)
   }
 
   /** Stops, and logs the lost writes that were counted but not logged yet. */
   close(): void {
     this.#stop?.()
-    this.lostWrites.tell()
+    this.lostWrites.flush()
   }
 }

@@ -15,9 +15,9 @@ export class Primaries {
    * The lines that have been logged about each node. If a node's problems alternate, each still gets only one line.
    * Cleared when the node has no problem any more.
    */
-  readonly #told = new Map<Node, Set<string>>()
+  readonly #logged = new Map<Node, Set<string>>()
 
-  /** Problems that exist now get no line here, because `tellProblems` has logged them. */
+  /** Problems that exist now get no line here, because `logProblems` has logged them. */
   constructor(cluster: Cluster, warn: (message: string) => void) {
     this.#cluster = cluster
     this.#warn = warn
@@ -51,7 +51,7 @@ export class Primaries {
       if (this.#primary !== undefined) this.#warn(`${primary.id} is the primary now, after ${this.#primary.id}`)
       this.#primary = primary
     }
-    if (!nodes.includes(node)) this.#told.delete(node)
+    if (!nodes.includes(node)) this.#logged.delete(node)
     // Nor is there while the old primary is asked whether it has been replaced, or about a silent server.
     else if (!isContested && dispute === undefined && this.#isNew(node))
       this.#warn(`${node.id} ${refusalOf(node, this.#cluster)}`)
@@ -62,10 +62,10 @@ export class Primaries {
     // A node that comes and goes is told of once.
     if (!node.reachable) return false
     const line = refusalOf(node, this.#cluster)
-    const told = this.#told.get(node) ?? new Set()
-    if (line === undefined) this.#told.delete(node)
-    else this.#told.set(node, new Set([...told, line]))
-    return line !== undefined && !told.has(line)
+    const logged = this.#logged.get(node) ?? new Set()
+    if (line === undefined) this.#logged.delete(node)
+    else this.#logged.set(node, new Set([...logged, line]))
+    return line !== undefined && !logged.has(line)
   }
 }
 

@@ -12,10 +12,10 @@ export function secretOf({ secret, guarantee }: DatabaseConfig, warn: (message: 
   if (!isTokenless(guarantee) || (secret !== undefined && secret !== '')) {
     return { secret: secretOrRandom(secret, warn), missSecret: undefined }
   }
-  let isTold = false
+  let isLogged = false
   const missSecret = () => {
-    if (!isTold) secretOrRandom(undefined, warn)
-    isTold = true
+    if (!isLogged) secretOrRandom(undefined, warn)
+    isLogged = true
   }
   return { secret: randomBytes(32).toString('base64url'), missSecret }
 }

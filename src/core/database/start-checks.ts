@@ -23,13 +23,13 @@ export function effectOfNoPrimary(isRemoteRegion: boolean): string {
   return isRemoteRegion ? 'users who have written in that region may wait for their writes' : 'all writes fail'
 }
 
-interface TellOptions {
+interface LogOptions {
   readonly patient: boolean
   readonly isRemoteRegion: boolean
 }
 
 /** Warns of each problem with the nodes. Throws {@link ConfigurationError} when no server can be used, unless `patient`. */
-export function tellProblems(cluster: Cluster, warn: (message: string) => void, { patient, isRemoteRegion }: TellOptions): void {
+export function logProblems(cluster: Cluster, warn: (message: string) => void, { patient, isRemoteRegion }: LogOptions): void {
   const { dispute, nodes, primary } = cluster
   // One line has said that the primary serves everything.
   if (primary?.refusal !== undefined) return

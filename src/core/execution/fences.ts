@@ -78,7 +78,7 @@ export class Fences<L extends Lease, N extends EngineNode<L>> {
    * {@link LostWriteError} or {@link NotArrivedError}. Otherwise the write is sent, and `session.lastWrite` says that
    * earlier writes are missing.
    */
-  async tellBeforeWrite(session: Session, hasAll: boolean, signal: AbortSignal | undefined): Promise<void> {
+  async reportLossBeforeWrite(session: Session, hasAll: boolean, signal: AbortSignal | undefined): Promise<void> {
     // A write that a failover in another region may have cut off can still arrive, and meet this one.
     session.causal.lacksEarlier = session.causal.lacksAbroad || !hasAll
     if (hasAll || this.#context.lostWrites !== 'error') return
@@ -111,7 +111,7 @@ export class Fences<L extends Lease, N extends EngineNode<L>> {
     const { cluster, lostWrites } = this.#context
     const fence = fenceOf(session.causal.here, session.guarantee, cluster, scopes)
     if (fence.kind !== 'possibly-lost') return session.causal.lacksAbroad ? { ...fence, lacksAbroad: true } : fence
-    this.#tellLoss(session, fence)
+    this.#reportLoss(session, fence)
     return lostWrites === 'reissue' ? fence : this.#failLost(session, fence, signal)
   }
 
@@ -147,7 +147,7 @@ export class Fences<L extends Lease, N extends EngineNode<L>> {
     return positionOfWriter(lease, nodes.get(node)!, this.#context)
   }
 
-  #tellLoss(session: Session, { position, verdict }: Extract<Fence, { readonly kind: 'possibly-lost' }>): void {
+  #reportLoss(session: Session, { position, verdict }: Extract<Fence, { readonly kind: 'possibly-lost' }>): void {
     const { cluster, onLostWrite } = this.#context
     const { lineage, name } = cluster
     // A canary is no user, so its loss is not counted.

@@ -22,8 +22,8 @@ export async function positionOfWriter<L extends Lease>(
   const cut = clock.setTimer(() => target.cut(lease), LOCATE_TIMEOUT_MS, { keepAlive: true })
   let position: Position | undefined
   try {
-    const told = cluster.positionOf(await target.locate(lease))
-    if (lineage !== undefined && told?.offsetIn(lineage) !== undefined) position = told
+    const located = cluster.positionOf(await target.locate(lease))
+    if (lineage !== undefined && located?.offsetIn(lineage) !== undefined) position = located
     return position
   } finally {
     cut.cancel()

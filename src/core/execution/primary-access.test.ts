@@ -25,7 +25,7 @@ test('writes wait while the timeline of the new primary gets another number, and
   expect((await writes).map(({ node }) => node.id)).toEqual(['r2', 'r2'])
 })
 
-test('if the server does not store the number, the wait ends, and nobody is told to promote a standby', async () => {
+test('if the server does not store the number, the wait ends, and no message advises promoting a standby', async () => {
   const { clock, access } = whileRenumbering()
   const failure = access.acquire().catch(error => error.message)
   await clock.advance(3_000)

@@ -20,7 +20,11 @@ export type NoPrimaryReason =
    * No evidence favours one of `writers`. `followed`: which of them the standbys follow (`untold`: no replica names its
    * source).
    */
-  | { readonly kind: 'split-brain'; readonly writers: readonly Claim[]; readonly followed: 'none' | 'each' | 'either' | 'untold' }
+  | {
+      readonly kind: 'split-brain'
+      readonly writers: readonly Claim[]
+      readonly followed: 'none' | 'each' | 'either' | 'unreported'
+    }
 
 interface Findings {
   readonly rule: Rule

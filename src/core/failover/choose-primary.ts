@@ -110,8 +110,9 @@ function start(evidence: Evidence): Choice {
   if (best.length > 1) return refuse('start', { kind: 'split-brain', writers, followed: 'each' })
   const one = best[0] ?? soleCommitter(decided)
   if (one === undefined) {
-    const isUntold = witness.executed && !nodes.some(({ role, executed }) => role === 'replica' && executed?.source !== undefined)
-    return refuse('start', { kind: 'split-brain', writers, followed: isUntold ? 'untold' : 'none' })
+    const isUnreported =
+      witness.executed && !nodes.some(({ role, executed }) => role === 'replica' && executed?.source !== undefined)
+    return refuse('start', { kind: 'split-brain', writers, followed: isUnreported ? 'unreported' : 'none' })
   }
   if (!isLive(one)) return refuse('start', { kind: 'unreachable', node: one.node })
   const elsewhere = standbyOfUnreachableSource(one, nodes)

@@ -119,8 +119,8 @@ export function outranks(one: Claim, other: Claim, nodes: readonly Node[]): bool
  * Its standbys count, too: they replicate the decisions, and their last answer may be newer than the server's own.
  */
 function decisionFor({ decided, lineage, node }: Claim, nodes: readonly Node[]): number {
-  const tellsMore = (other: Node) => other.role === 'replica' && other.lineage === lineage && other.toldAt > node.toldAt
-  return Math.max(decided, ...nodes.filter(tellsMore).map(standby => standby.decided))
+  const hasNewerDecisions = (other: Node) => other.role === 'replica' && other.lineage === lineage && other.toldAt > node.toldAt
+  return Math.max(decided, ...nodes.filter(hasNewerDecisions).map(standby => standby.decided))
 }
 
 /** A standby that knows of a newer primary. If there is one, writes to this server would be lost. */

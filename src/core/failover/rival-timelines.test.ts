@@ -46,7 +46,7 @@ test("a standby without the primary's decision is refused once the second server
   expect([standby.usable, cluster.proves(seen, [{ lineage: T2, offset: 90n }])]).toEqual([true, true])
 })
 
-test('without a decision that tells the two servers apart, a new standby serves when the second server takes no writes', () => {
+test('without a decision that distinguishes the two servers, a new standby serves when the second server takes no writes', () => {
   const { says, standby } = afterFailover(0)
   says('r2', 'primary', { decided: 0 })
   says('r2', 'replica', { decided: 0, incarnation: 'life 2' })

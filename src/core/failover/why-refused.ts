@@ -9,7 +9,8 @@ const FOLLOWED = {
   none: 'no standby follows either',
   each: 'standbys follow each',
   either: 'standbys may follow either',
-  untold: 'no replica reports which one it follows (that requires the privilege REPLICATION CLIENT, on MariaDB REPLICA MONITOR)',
+  unreported:
+    'no replica reports which one it follows (that requires the privilege REPLICATION CLIENT, on MariaDB REPLICA MONITOR)',
 } as const
 
 /** Why no server is used as the primary, and what to do. */

@@ -73,7 +73,7 @@ test('a caller who has the process to himself does not wait', () => {
   expect(begin('eve', 80)()).toBe(80)
 })
 
-test('a flood is slowed down once it lasts, and only while others come; the operator is told once', async () => {
+test('a flood is slowed down once it lasts, and only while others come; one warning is logged', async () => {
   const { flood, pass, warnings } = setUp()
   flood(80)
   expect(await pass(LATELY_MS, 10)).toBeGreaterThan(3)

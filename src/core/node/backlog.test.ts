@@ -3,10 +3,10 @@ import { answer, clusterAt, newCluster } from '../../../test/core/fixtures.js'
 import type { Observation } from '../position/lineage.js'
 
 test.each<[string, Partial<Observation>, Partial<Observation>, number]>([
-  ['tells its age', {}, { replayAgeMs: 90_000 }, 90_000],
+  ['reports its age', {}, { replayAgeMs: 90_000 }, 90_000],
   ['has no WAL receiver', {}, { replayAgeMs: 90_000, epoch: undefined }, 90_000],
   ['has stopped at an unknown time', {}, { replayAgeMs: Number.POSITIVE_INFINITY }, 32_000],
-  ['tells nothing', {}, {}, 0],
+  ['reports nothing', {}, {}, 0],
   ['has everything of a quiet primary', {}, { replayAgeMs: 90_000, applied: 100n }, 0],
   ['lacks only unflushed WAL', { flushed: 50n }, { replayAgeMs: 90_000 }, 0],
   ['awaits the rest of a record', { flushed: 60n }, { replayAgeMs: 90_000, tornAt: 60n }, 0],

@@ -12,7 +12,7 @@ const A_LONG_TIME_MS = 600_000
 test('a quorum fails as soon as too few nodes are left, and releases every connection', async () => {
   const cluster = clusterAt(100, 100, 100)
   const [slow, ...broken] = cluster.nodes
-  let tellPosition = () => {}
+  let returnPosition = () => {}
   let released = 0
   const lease: Lease = { incarnation: 'life 1', writes: undefined, release: () => void released++ }
   const nodeOf = (node: Node) => ({
@@ -20,7 +20,7 @@ test('a quorum fails as soon as too few nodes are left, and releases every conne
     cut() {},
     locate: () =>
       node === slow
-        ? new Promise(resolve => (tellPosition = () => resolve(answer('primary', 100, 1))))
+        ? new Promise(resolve => (returnPosition = () => resolve(answer('primary', 100, 1))))
         : Promise.reject(new Error('broken')),
   })
   const nodes = new Map(cluster.nodes.map(node => [node, nodeOf(node) as unknown as EngineNode<Lease>]))
@@ -28,7 +28,7 @@ test('a quorum fails as soon as too few nodes are left, and releases every conne
   const gathered = gatherFreshest(step as never, NO_FENCE, { cluster, nodes, clock: systemClock }, undefined)
   await expect(gathered).rejects.toBeInstanceOf(Reroute)
   expect(released).toBe(2)
-  tellPosition()
+  returnPosition()
   await new Promise(resolve => setImmediate(resolve))
   expect(released).toBe(3)
 })

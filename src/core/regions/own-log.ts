@@ -16,7 +16,7 @@ const MARK_EVERY_MS = 50
 /** The pause after a row that could not be written. */
 const RETRY_MS = 1_000
 const BEGIN_TIMEOUT_MS = 2_000
-const notTold = (cause: unknown) =>
+const unrecordedWarning = (cause: unknown) =>
   `other regions cannot be told where this one is, because its position could not be written to tidemark_regions: ${cause instanceof Error ? cause.message : cause}. Tidemark will retry. If a privilege is missing: GRANT SELECT, INSERT, DELETE ON tidemark_regions TO the application's user`
 
 export class OwnLog {
@@ -91,7 +91,7 @@ export class OwnLog {
     const begun = await settleWithin(this.#clock, BEGIN_TIMEOUT_MS, () => this.#rows.begin(lineage))
     if ('cause' in begun) {
       this.#withoutFirstRow.add(lineage)
-      this.#warn(notTold(begun.cause), begun.cause)
+      this.#warn(unrecordedWarning(begun.cause), begun.cause)
     }
     this.#open.add(lineage)
   }

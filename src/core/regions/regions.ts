@@ -96,7 +96,7 @@ interface Missing {
 export type GoOn = () => boolean
 
 /** What the other regions have answered when they were asked for a session's writes. */
-interface Told extends HeardFromRemote {
+interface RemoteResponses extends HeardFromRemote {
   /** The position up to which writes must still arrive here. */
   readonly needed: Position
   /** Writes that will never arrive here. A failover may have lost them, or their region is not configured any more. */
@@ -182,8 +182,8 @@ export class Regions {
     // Most often it is here already, and this process only does not know that yet.
     const atOnce = await this.#arrivals.until(remote, present, () => true)
     if (atOnce !== undefined && !isUnsure) return () => this.#enter(session, remote, atOnce)
-    const told = await this.#ask(remote, isUnsure)
-    const { needed, lost, isAll } = told
+    const responses = await this.#ask(remote, isUnsure)
+    const { needed, lost, isAll } = responses
     const askedAt = clock.now()
     const isVain = this.#arrivals.standsStill(needed)
     const canArrive = () => isAll && this.#areReachable(needed)
@@ -197,7 +197,7 @@ export class Regions {
       if (canArrive()) this.#warnOfDelay(needed)
     }
     return () => {
-      session.causal.heardFromRemote(told)
+      session.causal.heardFromRemote(responses)
       const isKnown = !isUnsure || isAll
       if (here !== undefined && isKnown && session.guarantee === 'monotonic-reads')
         session.causal.sawAllUpTo(remote.join(needed), here)
@@ -235,7 +235,7 @@ export class Regions {
   }
 
   /** Asks the other regions where a session's writes are now. `isUnsure`: there may be more than `remote`. */
-  async #ask(remote: Position, isUnsure: boolean): Promise<Told> {
+  async #ask(remote: Position, isUnsure: boolean): Promise<RemoteResponses> {
     const { others } = this.#options
     await Promise.all(others.map(other => other.asked()))
     const answers = await Promise.all(

@@ -37,8 +37,8 @@ function newWorld() {
         await visits(4)
       }
     }
-    const told = (words: string) => lines.filter(line => line.includes(words)).length
-    return { db, work, visits, told, visit: (options?: ReadOptions) => during(() => visit(options)) }
+    const countLines = (words: string) => lines.filter(line => line.includes(words)).length
+    return { db, work, visits, countLines, visit: (options?: ReadOptions) => during(() => visit(options)) }
   }
   return { cluster, pass, during, open, dials: () => connect.mock.calls.filter(([, to]) => to === 'reader').length }
 }
@@ -57,7 +57,7 @@ describe('a stuck replica', () => {
     ['b', ALONE],
     ['reader', BALANCED],
   ])('%s leaves its reads to the primary after 30 s, until it has caught up', async (node, nodes) => {
-    const { cluster, db, work, visit, told } = await stuckFor(27, { nodes })
+    const { cluster, db, work, visit, countLines } = await stuckFor(27, { nodes })
     expect(await visit()).toMatchObject({ node, isNew: false, tooOld: true })
     await work(5)
     expect(await visit()).toMatchObject(ON_PRIMARY)
@@ -71,9 +71,9 @@ describe('a stuck replica', () => {
     await work(1)
     expect(await visit()).toMatchObject({ node, isNew: true, tooOld: false })
     await work(35)
-    expect(told('every replica')).toBe(1)
-    expect(told('every replica is stuck')).toBe(1)
-    expect(told('new data again')).toBe(1)
+    expect(countLines('every replica')).toBe(1)
+    expect(countLines('every replica is stuck')).toBe(1)
+    expect(countLines('new data again')).toBe(1)
   })
 
   test('costs the primary nothing beside a healthy one', async () => {
@@ -107,10 +107,10 @@ describe('a stuck replica', () => {
     [2_000, 8, true],
     [120_000, 45, false],
   ])('with maxLagMs %i, routing, status and the log agree', async (maxLagMs, seconds, isStuck) => {
-    const { db, visit, told } = await stuckFor(seconds, { nodes: ALONE, ladder: [fastest({ maxLagMs })] })
+    const { db, visit, countLines } = await stuckFor(seconds, { nodes: ALONE, ladder: [fastest({ maxLagMs })] })
     expect((await visit()).node).toBe(isStuck ? 'a' : 'b')
     expect(db.status().some(node => node.isStuck)).toBe(isStuck)
-    expect(told('every replica')).toBe(Number(isStuck))
+    expect(countLines('every replica')).toBe(Number(isStuck))
   })
 })
 
@@ -216,11 +216,11 @@ describe('a request', () => {
 
 describe('a balanced address', () => {
   test('with a stuck and a healthy server ends up with connections to the healthy one', async () => {
-    const { cluster, work, visits, told } = await stuckFor(1, { nodes: BALANCED })
+    const { cluster, work, visits, countLines } = await stuckFor(1, { nodes: BALANCED })
     cluster.balance('reader', ['b', 'c'])
     await work(25)
     expect(await visits(4)).toMatchObject(Array(4).fill({ node: 'reader', isNew: true, reroutes: 0 }))
-    expect(told('reader has led to a server that is more than 10 s behind')).toBe(1)
+    expect(countLines('reader has led to a server that is more than 10 s behind')).toBe(1)
   })
 
   test('that leads only the monitor to a healthy server gets few new connections, and serves no old page', async () => {
@@ -237,7 +237,7 @@ describe('a balanced address', () => {
 
   test('is tried more and more rarely while it leads to the promoted server, and used when it has moved', async () => {
     const { cluster, open, pass, dials } = newWorld()
-    const { work, visit, told } = await open({ nodes: [...BALANCED, { id: 'b' }] })
+    const { work, visit, countLines } = await open({ nodes: [...BALANCED, { id: 'b' }] })
     await work(1)
     cluster.crash('a')
     cluster.promote('b')
@@ -250,6 +250,6 @@ describe('a balanced address', () => {
     cluster.balance('reader', ['c'])
     await work(20)
     expect(await visit()).toMatchObject({ node: 'reader', isNew: true })
-    expect(told('reader has led to a primary')).toBe(1)
+    expect(countLines('reader has led to a primary')).toBe(1)
   })
 })

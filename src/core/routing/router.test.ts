@@ -132,7 +132,7 @@ describe('why a later rung served', () => {
     expect(reads.refused).toEqual({ TIDEMARK_NOT_READY: 1 })
   })
 
-  test('moved as often as it may be, it is refused, and that is told', async () => {
+  test('moved as often as it may be, it is refused, and that is reported', async () => {
     const bench = new Bench(clusterAt(100, 100))
     const heard = listen('tidemark:refused')
     const moved = bench.read({ ladder }, () => Promise.reject(new Reroute('new-incarnation')))

@@ -255,12 +255,12 @@ export class CausalHistory {
    * positions are removed from the session, and returned:
    *
    * - Placeholders for "somewhere in this log": `position` now includes the write.
-   * - Positions in other logs, up to `told`: the user has been told that these writes may be lost.
+   * - Positions in other logs, up to `reportedLost`: the user has been told that these writes may be lost.
    *
    * All other positions stay, and the next read checks them. If {@link doubts} has grown since then, nothing is
    * removed, and the session stays uncertain.
    */
-  settle(position: Position, doubts: number, told = Position.zero): Position {
+  settle(position: Position, doubts: number, reportedLost = Position.zero): Position {
     const current = doubts === this.#doubts
     const isSettled = ({ lineage, offset }: PositionEntry) => {
       if (!current) return false
@@ -268,7 +268,7 @@ export class CausalHistory {
       const life = offset === MAX_OFFSET ? lifePart(lineage) : undefined
       if (life !== undefined && position.entries.some(entry => lifePart(entry.lineage) === life)) return true
       const isOfOther = position.offsetIn(lineage) === undefined
-      return isOfOther ? offset <= (told.offsetIn(lineage) ?? -1n) : offset === MAX_OFFSET
+      return isOfOther ? offset <= (reportedLost.offsetIn(lineage) ?? -1n) : offset === MAX_OFFSET
     }
     const { history: before, withoutFloor } = this
     const kept = mapHistory(before, old => Position.of(old.entries.filter(entry => !isSettled(entry))))
@@ -278,7 +278,7 @@ export class CausalHistory {
 
     const settled = Position.of(allWrites(before).entries.filter(isSettled))
     // If only the floor was unknown, the primary's position is the floor.
-    const isFloor = withoutFloor !== undefined && before.uncertain && settled.isZero && told.isZero
+    const isFloor = withoutFloor !== undefined && before.uncertain && settled.isZero && reportedLost.isZero
     this.#floor = isFloor ? { before: withoutFloor, after: this.history } : undefined
     return settled
   }

@@ -11,8 +11,8 @@ const OTHER_SECRET =
 /** A client may cause either line. So each is logged once, and shows no token and no content of an object. */
 export class IgnoredTokens {
   readonly #warn: (message: string) => void
-  #hasToldOfType = false
-  #hasToldOfSecret = false
+  #hasLoggedType = false
+  #hasLoggedSecret = false
 
   constructor(warn: (message: string) => void) {
     this.#warn = warn
@@ -20,8 +20,8 @@ export class IgnoredTokens {
 
   /** Takes note that a session with these options and this guarantee has refused `token`. */
   note(token: unknown, reason: TokenRejection, options: SessionOptions, guarantee: Guarantee): void {
-    if (typeof token !== 'string' && token != null && !this.#hasToldOfType) {
-      this.#hasToldOfType = true
+    if (typeof token !== 'string' && token != null && !this.#hasLoggedType) {
+      this.#hasLoggedType = true
       this.#warn(
         `db.session() got ${describeValue(token)} instead of a token, and ignored it. It expects the string from ` +
           'session.token(), or a list of them. Options are the second argument: db.session(undefined, options). This is logged once',
@@ -29,8 +29,8 @@ export class IgnoredTokens {
     }
     // The middleware always passes `address`, even an undefined one. Its clients also bring the cookies of a site's
     // other databases, and that is no mistake.
-    if (reason === 'unknown-key' && !this.#hasToldOfSecret && !isTokenless(guarantee) && !('address' in options)) {
-      this.#hasToldOfSecret = true
+    if (reason === 'unknown-key' && !this.#hasLoggedSecret && !isTokenless(guarantee) && !('address' in options)) {
+      this.#hasLoggedSecret = true
       this.#warn(OTHER_SECRET)
     }
   }

@@ -340,7 +340,7 @@ describe('forks', () => {
 })
 
 describe('settling', () => {
-  test('drops only writes that the caller was told of; the next read judges the others', () => {
+  test('drops only writes whose loss was reported; the next read checks the others', () => {
     const session = bench().session()
     session.causal.join({
       ...EMPTY_HISTORY,
@@ -387,7 +387,7 @@ describe('settling', () => {
     expect(knowing.history).toEqual({ ...UNCERTAIN_HISTORY, writes: at(20) })
   })
 
-  test('a fork that was told of a loss brings that back, also when it wrote nothing', () => {
+  test('a fork that has reported a loss brings that back, also when it wrote nothing', () => {
     const { session } = bench()
     const parent = session()
     parent.wrote(at(100))
@@ -400,7 +400,7 @@ describe('settling', () => {
   })
 
   test.each([
-    ['drops the read that the fork was told of', 100, undefined],
+    ['drops the read whose loss the fork has reported', 100, undefined],
     ['keeps a later read that the session has made meanwhile', 150, 150n],
   ])('taking over from a fork %s', (_, readMeanwhile, kept) => {
     const { session } = bench()

@@ -525,9 +525,9 @@ export class Session {
    * @internal Makes an uncertain session certain again: see `CausalHistory.settle`. Also removes lost writes from
    * the token store, after the loss was reported to the user.
    */
-  settle(position: Position, doubts: number, told = Position.zero): Position {
+  settle(position: Position, doubts: number, reportedLost = Position.zero): Position {
     this.#hasPrimaryPosition ||= !position.isZero
-    const settled = this.causal.settle(position, doubts, told)
+    const settled = this.causal.settle(position, doubts, reportedLost)
 
     // The token store keeps all positions on the timeline that the primary writes now. None of them is a placeholder.
     // They may come from other devices, and be later than `position`.

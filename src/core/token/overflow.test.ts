@@ -46,21 +46,21 @@ function twoReads(session: Session, cluster: Cluster): readonly string[] {
   return [first.kind, fenceOf(session.history, session.guarantee, cluster).kind]
 }
 
-test('numbered commits that do not fit in a token: a later primary tells once that they may be lost', () => {
+test('numbered commits that do not fit in a token: a later primary reports once that they may be lost', () => {
   expect(twoReads(carried(inLife('server 1')), numbered('server 2', 5n))).toEqual(['possibly-lost', 'at'])
 })
 
-test('numbered commits that do not fit in a token: the same primary settles them, and tells of no loss', () => {
+test('numbered commits that do not fit in a token: the same primary settles them, and reports no loss', () => {
   expect(twoReads(carried(inLife('server 1')), numbered('server 1', 9n))).toEqual(['primary', 'at'])
 })
 
-test('more histories than a token holds: the latest is kept, and the loss is told once', () => {
+test('more timelines than a token holds: the latest is kept, and the loss is reported once', () => {
   const session = carried([1, 2, 3, 9, 10, 11].map(epoch => lineageOf(SYSTEM, epoch)))
   expect(session.history.writes.offsetIn(lineageOf(SYSTEM, 11))).toBeDefined()
   expect(twoReads(session, inHistory(11))).toEqual(['possibly-lost', 'at'])
 })
 
-test('more lives of primaries than a token holds: the loss is told once', () => {
+test('more incarnations of primaries than a token holds: the loss is reported once', () => {
   const session = carried([1, 2, 3, 4, 5, 6].flatMap(life => inLife(`server ${life}`)))
   expect(twoReads(session, numbered('server 6', 9n))).toEqual(['possibly-lost', 'at'])
 })

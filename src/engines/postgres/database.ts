@@ -45,8 +45,8 @@ import { regionTable } from './regions/region-table.js'
 import { moveBlockedReads } from './send/blocked-reads.js'
 import { compareQuorums } from './send/compare-quorums.js'
 import { Statements } from './send/statements.js'
+import { logDifferences } from './server/log-differences.js'
 import { type NodeStatus, statusOf } from './server/status.js'
-import { tellDifferences } from './server/tell-differences.js'
 import { PostgresSession, type PostgresSessionTypes } from './session.js'
 import { CatalogClassifier } from './statement/catalog-classifier.js'
 import { loadParser } from './statement/index.js'
@@ -166,7 +166,7 @@ export class Tidemark extends SqlDatabase<Types> {
   protected override async afterStart(): Promise<void> {
     const { core } = this
     const warn = (message: string) => core.warn(message)
-    tellDifferences(core.cluster, warn)
+    logDifferences(core.cluster, warn)
     watchCollations(core.cluster, node => core.executor.targetOf(node), warn)
     if (this.#others.length > 0) await checkRegions(core, this.#others.length + 1)
     // A region that cannot be reached now is taken in when it answers.

@@ -70,7 +70,7 @@ test('with more lag than the bound, a write waits for the bound and its margin, 
   expect(await read()).toMatchObject({ value: '1', node: 'a', guarantee: 'commit-wait' })
 })
 
-test("a replica that is rebuilt without an acknowledged write does not serve, though only the read's connection tells", async () => {
+test("a replica that is rebuilt without an acknowledged write does not serve, though only the read's connection shows that", async () => {
   const { cluster, simulation, during, reader, read, write } = await opened({ nodes: [{ id: 'a' }, { id: 'b' }] })
   await during(() => reader.core.executor.latestPosition())
   const copiedAt = simulation.now()

@@ -15,11 +15,11 @@ test('a lost write of another region does not make a session forget a later writ
   const after = us.session(before.token(), ANN)
   await write(after, 'b', 'kept')
 
-  const told = eu.session(after.token(), ANN)
-  await read(told, 'b')
-  expect(told.lastOutcome).toMatchObject({ possiblyLost: true })
+  const reporting = eu.session(after.token(), ANN)
+  await read(reporting, 'b')
+  expect(reporting.lastOutcome).toMatchObject({ possiblyLost: true })
   replication['us to eu'].isPaused = false
-  const next = eu.session(told.token(), ANN)
+  const next = eu.session(reporting.token(), ANN)
   expect(await read(next, 'b')).toBe('kept')
   expect(next.lastOutcome).toMatchObject({ possiblyLost: false })
 })
@@ -37,16 +37,16 @@ test('a lost write of one region does not make a session forget a write of a thi
   const inAp = ap.session()
   await write(inAp, 'b', 'kept')
 
-  const told = eu.session([inUs.token(), inAp.token()], ANN)
-  await read(told, 'b')
-  expect(told.lastOutcome).toMatchObject({ possiblyLost: true })
+  const reporting = eu.session([inUs.token(), inAp.token()], ANN)
+  await read(reporting, 'b')
+  expect(reporting.lastOutcome).toMatchObject({ possiblyLost: true })
   replication['ap to eu'].isPaused = false
-  const next = eu.session(told.token(), ANN)
+  const next = eu.session(reporting.token(), ANN)
   expect(await read(next, 'b')).toBe('kept')
   expect(next.lastOutcome).toMatchObject({ possiblyLost: false })
 })
 
-test('a session that has waited in vain for another region is told once when that region loses the write', async () => {
+test('a session that has waited in vain for another region reports the loss once when that region loses the write', async () => {
   const { eu, us, read, write, pass, replication, stopStandby, failOver } = await twoRegions()
   replication['us to eu'].isPaused = true
   await pass(500)
@@ -68,7 +68,7 @@ test('a session that has waited in vain for another region is told once when tha
   expect(losses).toEqual([true, false, false])
 })
 
-test('nobody waits for the writes of a region that was removed, and the loss is told', async () => {
+test('nobody waits for the writes of a region that was removed, and the loss is reported', async () => {
   const { open, read, write, pass, timed, replication } = simulatedRegions(['eu', 'us', 'ap'])
   const ap = await open('ap')
   const eu = await open('eu', { knows: ['us'] })

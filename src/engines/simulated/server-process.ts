@@ -94,7 +94,7 @@ export abstract class ServerProcess implements Host {
   abstract replay(): void
   /** `started` is called when the server has started, `ended` when it has stopped or crashed. */
   protected abstract started(consistent: number | undefined): void
-  protected abstract ended(lost: boolean, told: boolean): void
+  protected abstract ended(lost: boolean, notifiesStandbys: boolean): void
 
   /** Changes whenever the server starts, stops or crashes. While it stays the same, the server has run without a break. */
   get life(): number {

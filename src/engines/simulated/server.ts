@@ -198,11 +198,11 @@ export class Server extends ServerProcess {
     } else this.checkpoint()
   }
 
-  protected ended(lost: boolean, told: boolean): void {
+  protected ended(lost: boolean, notifiesStandbys: boolean): void {
     this.#replaying?.cancel()
     this.#walWriter?.cancel()
     this.#replaying = this.#walWriter = undefined
-    this.senders.close(told)
+    this.senders.close(notifiesStandbys)
     this.receiver.stop()
     if (lost) this.wal.truncate(this.flushed)
     else this.flushed = this.wal.end

@@ -36,7 +36,7 @@ test("ends by its caller's signal", async () => {
   expect(await ended()).toBe('given up')
 })
 
-test('is told of a write that the successor lacks', async () => {
+test('reports a write that the successor lacks', async () => {
   const { cluster, ended } = await waitingRead()
   cluster.promote('b')
   expect(await ended()).toMatchObject({ code: 'TIDEMARK_LOST_WRITE' })

@@ -100,8 +100,8 @@ export class Senders {
     this.#streams.delete(stream)
   }
 
-  close(told: boolean): void {
-    for (const stream of this.#streams) if (told) stream.toStandby.send(() => stream.break())
+  close(notifiesStandbys: boolean): void {
+    for (const stream of this.#streams) if (notifiesStandbys) stream.toStandby.send(() => stream.break())
     this.#streams.clear()
   }
 

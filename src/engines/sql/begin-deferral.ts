@@ -27,7 +27,7 @@ export interface BeginDeferralContext {
 export class BeginDeferral {
   readonly #context: BeginDeferralContext
   /** The statement that each logged route has written with. */
-  readonly #told = new Map<string, string>()
+  readonly #logged = new Map<string, string>()
 
   constructor(context: BeginDeferralContext) {
     this.#context = context
@@ -40,13 +40,13 @@ export class BeginDeferral {
   }
 
   /** Logs a write that follows a replica's read: once for each route, and outside a request once for each statement. */
-  tellOfWrite(scope: Scope, text = ''): void {
+  logWrite(scope: Scope, text = ''): void {
     const route = typeof scope === 'object' ? routeOf(scope.needs.request) : undefined
-    if (this.#told.size >= MAX_LINES || (route !== undefined && this.#told.has(route))) return
+    if (this.#logged.size >= MAX_LINES || (route !== undefined && this.#logged.has(route))) return
     const statement = this.#context.withoutValues(text)?.slice(0, MAX_CHARACTERS) ?? ''
-    const lines = [...this.#told.values()].filter(each => each === statement).length
-    if (this.#told.has(route ?? statement) || lines >= MAX_ROUTES_OF_STATEMENT) return
-    this.#told.set(route ?? statement, statement)
+    const lines = [...this.#logged.values()].filter(each => each === statement).length
+    if (this.#logged.has(route ?? statement) || lines >= MAX_ROUTES_OF_STATEMENT) return
+    this.#logged.set(route ?? statement, statement)
     this.#context.warn(
       `${route ?? 'work outside a request'} writes in a transaction that deferBegin lets read from a replica first: ${JSON.stringify(statement)}. If it writes back what it has read, it may save stale data. In that case use guarantee: 'latest', or read with FOR UPDATE`,
     )

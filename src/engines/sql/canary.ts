@@ -120,7 +120,7 @@ export class RunningCanary implements Canary {
   #ready = false
   #warned = false
   /** For each kind of read: when the canary last warned that such a read missed a write. */
-  readonly #toldAt = new Map<string, number>()
+  readonly #loggedAt = new Map<string, number>()
   #timer: Timer | undefined
   #running: Promise<void> = Promise.resolve()
   #stopped: Promise<void> | undefined
@@ -222,8 +222,8 @@ export class RunningCanary implements Canary {
 
   #warnOfViolation(path: string): void {
     const now = this.#host.clock.now()
-    if (now - (this.#toldAt.get(path) ?? Number.NEGATIVE_INFINITY) < VIOLATION_LOG_MS) return
-    this.#toldAt.set(path, now)
+    if (now - (this.#loggedAt.get(path) ?? Number.NEGATIVE_INFINITY) < VIOLATION_LOG_MS) return
+    this.#loggedAt.set(path, now)
     this.#host.warn(`a canary did not read its own write by the path "${path}": authors may miss their writes there too`)
   }
 

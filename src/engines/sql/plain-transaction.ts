@@ -95,7 +95,7 @@ export class PlainTransaction<T extends SqlTypes> {
     const mayWrite = isRead ? !(standby || onlyReads || isPending) : statement.kind === 'write' || statement.kind === 'unknown'
     if (!mayWrite || !this.#mayHaveOldRows) return
     this.#mayHaveOldRows = false
-    this.#deferral.tellOfWrite(scope, text)
+    this.#deferral.logWrite(scope, text)
   }
 }
 

@@ -29,11 +29,11 @@ export function skim(text: string): 'read' | 'write' | undefined {
   return writes ? 'write' : 'read'
 }
 
-const told = new WeakSet<object>()
+const logged = new WeakSet<object>()
 
 /** Logs one line for each database that has replicas. */
-export function tellOfLongRead(executor: Pick<Executor, 'cluster' | 'warn'>): void {
-  if (told.has(executor) || executor.cluster.nodes.length === 1) return
-  told.add(executor)
+export function logLongRead(executor: Pick<Executor, 'cluster' | 'warn'>): void {
+  if (logged.has(executor) || executor.cluster.nodes.length === 1) return
+  logged.add(executor)
   executor.warn(LONG_READ_WARNING)
 }

@@ -22,7 +22,7 @@ import { DryRunRefusals } from './dry-run-refusals.js'
 import type { Opening } from './opening.js'
 import { primaryReasonOf } from './primary-reason-of.js'
 import { type CallersOptions, type QueryOptions, WAIT_SIGNAL } from './query-options.js'
-import { tellOfLongRead } from './skim.js'
+import { logLongRead } from './skim.js'
 import type { Input, NodeOf, SqlTypes, Values } from './sql-types.js'
 
 /** Thrown by an engine when a replica cannot run a read, so that the primary runs it. */
@@ -153,7 +153,7 @@ export abstract class SqlStatements<T extends SqlTypes> {
   /** To be called when a read has been served. Enters it into {@link reasons} if the primary has answered. */
   noteServed(scope: Scope, text: string | undefined, { reason }: Outcome): void {
     if (reason !== undefined && !(typeof scope === 'object' && scope.quiet)) this.reasons.add(text, reason)
-    if (reason === 'not-understood') tellOfLongRead(this.executor)
+    if (reason === 'not-understood') logLongRead(this.executor)
   }
 
   /** Whether the statement is a read that reaches no code which could write, so that it may run twice. Never rejects. */

@@ -23,9 +23,9 @@ import { siblingHostWarning } from './sibling-host.js'
 type Problem = Events['tidemark:request-problem']['problem']
 
 const MAX_WRITERS = 10_000
-const POINTS_TO_TELL = 3
+const POINTS_TO_LOG = 3
 const MIN_POINTS = -30
-const UNNAMED_TO_TELL = 5
+const UNNAMED_TO_LOG = 5
 /** A line is repeated after this time, for the same problem and user agent. */
 const REPEAT_MS = 3_600_000
 const MAX_LINES = 200
@@ -63,7 +63,7 @@ export class RequestProblems {
   readonly #writers = new RecentMap<string, Writer>(MAX_WRITERS)
   /** By the name of a token that has not come back yet. */
   readonly #issuedTo = new RecentMap<string, Writer>(MAX_WRITERS)
-  readonly #toldAt = new RecentMap<string, number>(MAX_LINES)
+  readonly #loggedAt = new RecentMap<string, number>(MAX_LINES)
   #requests = 0
   #hasWarnedOfDomain = false
   /** Requests with credentials and without a user. `undefined`: some request has had a user. */
@@ -75,7 +75,7 @@ export class RequestProblems {
       const writer = this.#issuedTo.peek(tokenName(token))
       if (writer === undefined) continue
       this.#issuedTo.delete(tokenName(token))
-      writer.points = Math.max(MIN_POINTS, writer.points - POINTS_TO_TELL)
+      writer.points = Math.max(MIN_POINTS, writer.points - POINTS_TO_LOG)
       writer.owesToken = false
     }
     return ++this.#requests
@@ -113,24 +113,24 @@ export class RequestProblems {
     if (writer?.owesToken !== true || number <= writer.lastRequest) return
     writer.owesToken = false
     writer.lastRequest = this.#requests
-    writer.points = Math.min(POINTS_TO_TELL, writer.points + 1)
-    if (writer.points === POINTS_TO_TELL) this.#tell(reason === 'no-token' ? 'no-token' : 'token-not-returned', request)
+    writer.points = Math.min(POINTS_TO_LOG, writer.points + 1)
+    if (writer.points === POINTS_TO_LOG) this.#log(reason === 'no-token' ? 'no-token' : 'token-not-returned', request)
   }
 
   /** The request has passed a middleware with the option `user`. After an error, the credentials may have been wrong. */
   answered(request: WatchedRequest, status: number): void {
     if (request.session.user !== undefined) this.#unnamed = undefined
     if (this.#unnamed === undefined || status >= 300 || !request.facts.hasCredentials || !request.session.reliesOnToken) return
-    if (++this.#unnamed >= UNNAMED_TO_TELL) this.#tell('no-user', request)
+    if (++this.#unnamed >= UNNAMED_TO_LOG) this.#log('no-user', request)
   }
 
-  #tell(problem: Problem, { session, headers, client }: WatchedRequest): void {
+  #log(problem: Problem, { session, headers, client }: WatchedRequest): void {
     publish('tidemark:request-problem', () => ({ db: session.db, problem }))
     const agent = JSON.stringify(headers.get('User-Agent')?.slice(0, 150) ?? '')
     const key = problem === 'no-user' ? problem : problem + agent
-    const toldAt = this.#toldAt.get(key)
-    if (toldAt !== undefined && performance.now() - toldAt < REPEAT_MS) return
-    this.#toldAt.set(key, performance.now())
+    const loggedAt = this.#loggedAt.get(key)
+    if (loggedAt !== undefined && performance.now() - loggedAt < REPEAT_MS) return
+    this.#loggedAt.set(key, performance.now())
     session.warn(`${describeRequest(client)}: a client with the user agent ${agent} ${LINES[problem]}`)
   }
 }

@@ -40,14 +40,14 @@ export class ServerList {
 
     for (const target of changed) target.reopen(specOf(target))
     const changes = changed.map(({ node }) => `${node.id} has a new URL`)
-    const tell = (change: string, work: Promise<void>) =>
+    const logChange = (change: string, work: Promise<void>) =>
       work.then(
         () => changes.push(change),
         error => database.warn(`a change to the list of servers was not applied: ${describeError(error)}`, error),
       )
     // A server that stays under another address must leave first. It would be refused as a twin.
-    for (const { node } of removed) await tell(`${node.id} was removed`, database.removeNode(node.id))
-    for (const spec of added) await tell(`${spec.id} was added`, database.addNode(spec))
+    for (const { node } of removed) await logChange(`${node.id} was removed`, database.removeNode(node.id))
+    for (const spec of added) await logChange(`${spec.id} was added`, database.addNode(spec))
     this.#specs = specs
     return changes
   }

@@ -91,12 +91,12 @@ export class SocketCheck {
   /** Without the check, the server's own report and the monitor's list of processes tell where the connection leads. */
   async #findOnPrimary(connection: ServerConnection, target: ProxyNode): Promise<void> {
     const { server } = connection
-    const told = await connection.ask('select pg_catalog.pg_backend_pid()').catch(() => undefined)
-    const processId = Number(told?.[0]?.[0] ?? server.processId)
+    const pidRows = await connection.ask('select pg_catalog.pg_backend_pid()').catch(() => undefined)
+    const processId = Number(pidRows?.[0]?.[0] ?? server.processId)
     const text = `select from pg_catalog.pg_stat_get_activity(${processId})`
     const processes = await target.own.askBehindMonitor(text).catch(() => undefined)
     // If nothing confirms the process id of the login, it may be a pooler's.
-    connection.isPooled = processId !== server.processId || (told ?? processes) === undefined
+    connection.isPooled = processId !== server.processId || (pidRows ?? processes) === undefined
     if (server.parameters.get('in_hot_standby') !== 'on' && processes?.length !== 0) return
     target.renewProbe()
     throw new Error(`the monitor is connected to a different server behind ${target.node.id}`)

@@ -23,20 +23,20 @@ export function watchUnusedReplicas(database: ProxyDatabase, holdMs: number = HY
   let start = countsOf(database)
   let last = start
   let steps = 0
-  let isTold = false
+  let isLogged = false
   const look = () => {
     timer = clock.setTimer(look, holdMs / STEPS)
     const now = countsOf(database)
     const hasReads = now.onPrimary > last.onPrimary
     last = now
     const isOff = database.executor.context.useReplicas === false || cluster.nodes.length === 1
-    if (isOff || now.onReplicas > start.onReplicas) isTold = false
+    if (isOff || now.onReplicas > start.onReplicas) isLogged = false
     if (isOff || now.onReplicas > start.onReplicas || now.onPrimary === start.onPrimary) {
       start = now
       steps = 0
       failure = undefined
-    } else if (++steps >= STEPS && hasReads && !isTold) {
-      isTold = true
+    } else if (++steps >= STEPS && hasReads && !isLogged) {
+      isLogged = true
       database.warn(`replicas have served no read for ${holdMs / 1_000} s. ${causeOf(cluster, start, now, failure)}`)
     }
   }

@@ -3,7 +3,7 @@ import { countPrimaryRead } from '../../core/read/read-on-primary.js'
 import type { Classified } from '../../engines/postgres/statement/classified.js'
 import { UNKNOWN_SETTINGS_WARNING } from '../../engines/postgres/statement/session-use.js'
 import { pinsTransaction } from '../../engines/postgres/transaction-rule.js'
-import { tellOfLongRead } from '../../engines/sql/skim.js'
+import { logLongRead } from '../../engines/sql/skim.js'
 import type { ServerConnection } from '../backend/server-connection.js'
 import type { WireStep } from '../backend/step.js'
 import { COMMIT_WAIT } from '../sql/own-settings.js'
@@ -89,7 +89,7 @@ class PrimaryRequest {
     step.countsAsWrite = writes && shape.longRead === undefined
     if (shape.longRead !== undefined) {
       this.#countNewRead(shape.longRead)
-      tellOfLongRead(context.database.executor)
+      logLongRead(context.database.executor)
     }
 
     for (const text of shape.statements) {
@@ -136,7 +136,7 @@ class PrimaryRequest {
     const { database, serverSettings } = this.#client.context
     const readsUnknownSetting = this.#why === COMPUTED_NAME && readsSettings === 'any' && !wasPlain
 
-    if (statement.isSkimmed) tellOfLongRead(database.executor)
+    if (statement.isSkimmed) logLongRead(database.executor)
     if (this.#isCutBySize && standby) serverSettings.warnOnce(CUT_BY_SIZE_WARNING)
     if (readsUnknownSetting) serverSettings.warnOnce(UNKNOWN_SETTINGS_WARNING)
   }

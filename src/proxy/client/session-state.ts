@@ -176,8 +176,8 @@ export class SessionState {
   /** Call it when the primary has answered everything, and no transaction is open there. */
   onIdle(): void {
     this.#local = undefined
-    const told = this.earlier.end()
-    if (told !== undefined) this.#enter(told, false)
+    const reported = this.earlier.end()
+    if (reported !== undefined) this.#enter(reported, false)
     if (this.#changesCatalog) this.catalog.classifier.invalidate()
     this.#changesCatalog = false
     if (this.resets === undefined) return

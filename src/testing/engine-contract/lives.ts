@@ -139,13 +139,13 @@ export const lives: readonly ContractCase[] = [
       const author = session()
       await client.write(author, key, 'cut off')
       await promote(stage, opened)
-      const told = await collected('tidemark:possibly-lost', async () => {
+      const reports = await collected('tidemark:possibly-lost', async () => {
         assert.equal(await client.read(author, key), undefined)
         assert.deepEqual([author.lastOutcome?.possiblyLost, author.lastOutcome?.guarantee], [true, 'eventual'])
         await client.read(author, key)
       })
       assert.deepEqual(
-        told.map(({ verdict }) => verdict),
+        reports.map(({ verdict }) => verdict),
         ['possibly-lost'],
       )
       await client.write(author, key, 'again')
@@ -159,11 +159,11 @@ export const lives: readonly ContractCase[] = [
       const { client, session, database } = await stage.open()
       const writes = Position.at('another system/1', 1n)
       const author = session(database.sessions.codec.encode({ ...EMPTY_HISTORY, writes }))
-      const told = await collected('tidemark:possibly-lost', async () => {
+      const reports = await collected('tidemark:possibly-lost', async () => {
         assert.equal(await client.read(author, stage.newKey()), undefined)
       })
       assert.deepEqual(
-        told.map(({ verdict }) => verdict),
+        reports.map(({ verdict }) => verdict),
         ['foreign'],
       )
       assert.equal(author.lastOutcome?.possiblyLost, true)

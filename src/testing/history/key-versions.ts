@@ -109,9 +109,9 @@ export class KeyVersions {
       parent.firstSign = Math.min(parent.firstSign, firstSign)
     }
     // From the roots to the leaves.
-    tellOthersSigns(this.root, Number.POSITIVE_INFINITY)
+    markOutgrown(this.root, Number.POSITIVE_INFINITY)
     for (const version of order) {
-      version.outgrown = tellOthersSigns(version.firstChild, version.outgrown)
+      version.outgrown = markOutgrown(version.firstChild, version.outgrown)
       inherit(version)
       if (this.final !== undefined) version.fate = FATES.get(includes(this.final, version))!
     }
@@ -167,7 +167,7 @@ function inherit(version: Version): void {
  * first shows a version from another branch of the tree. `elsewhere` is that time for all branches that do not begin at
  * these siblings. Returns the earliest time of all branches.
  */
-function tellOthersSigns(first: Version | undefined, elsewhere: number): number {
+function markOutgrown(first: Version | undefined, elsewhere: number): number {
   let earliest = first
   let second = elsewhere
   for (let version = first?.nextSibling; version !== undefined; version = version.nextSibling) {

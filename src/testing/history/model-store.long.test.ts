@@ -17,18 +17,18 @@ const RUNS = { numRuns: Number(process.env.RUNS ?? 500) }
 
 test('a correct store breaks no rule, even with failovers and lost answers, and no case is undecided', async () => {
   const checked = new Map<RuleName, number>()
-  let told = 0
+  let reports = 0
   await fc.assert(
     fc.asyncProperty(steps, async some => {
       const { rules, violations, lostWrites } = await checkHistory(play(some))
       expect(violations).toEqual([])
       expect(RULE_NAMES.filter(rule => rules[rule].undecided > 0)).toEqual([])
       for (const rule of RULE_NAMES) checked.set(rule, (checked.get(rule) ?? 0) + rules[rule].checked)
-      told += lostWrites.reported
+      reports += lostWrites.reported
     }),
     RUNS,
   )
-  expect(told).toBeGreaterThan(0)
+  expect(reports).toBeGreaterThan(0)
   const judged = RULE_NAMES.filter(rule => rule !== 'bounds-kept' && rule !== 'own-cache-isolated')
   expect(judged.filter(rule => !checked.get(rule))).toEqual([])
 })

@@ -81,7 +81,7 @@ export function judgeLostWrites(write: Operation, history: History, findings: Fi
     const { lostWrites } = findings
     lostWrites.total++
     const read = readAgain(version, write, history)
-    if (write.session.wasTold(write.record)) {
+    if (write.session.hasLossReport(write.record)) {
       lostWrites.reported++
       findings.holds('lost-writes-reported')
     } else if (read !== undefined) {

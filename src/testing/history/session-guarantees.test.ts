@@ -275,7 +275,7 @@ describe('a failover that loses the newest writes', () => {
         s.read('ada', 'x', 'b1', { start: 19, end: 21 })
       },
     ],
-  ])('who is told %s is not deceived', async (_, read) => {
+  ])('a loss that is reported %s is no violation', async (_, read) => {
     expect(
       await broken(s => {
         failover(s)

@@ -29,7 +29,7 @@ export function judgeSessionGuarantees(operation: Operation, history: History, f
 }
 
 const excuseOfReads: Excuse = ({ version: { fate }, operation: did }, read) => {
-  if (fate === 'kept' || !read.session.wasTold(did.record, read.record)) return 'no'
+  if (fate === 'kept' || !read.session.hasLossReport(did.record, read.record)) return 'no'
   return fate === 'lost' ? 'yes' : 'maybe'
 }
 

@@ -110,7 +110,7 @@ export class SessionLog {
    * - It covers `did` unless `did` certainly began after the report, or is the report itself.
    * - A report to one device counts for all devices of the user.
    */
-  wasTold(did: OperationRecord, read?: OperationRecord): boolean {
+  hasLossReport(did: OperationRecord, read?: OperationRecord): boolean {
     if (this.#reports.length === 0) return false
     const reports = this.#latest[this.#countStarted(read?.end ?? Number.POSITIVE_INFINITY) - 1]
     const report = reports?.latest === did ? reports.second : reports?.latest

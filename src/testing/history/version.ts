@@ -10,7 +10,7 @@ export interface Key {
 
 /** What an operation knows of its session. See `SessionLog`. */
 export interface Session {
-  wasTold(did: OperationRecord, read?: OperationRecord): boolean
+  hasLossReport(did: OperationRecord, read?: OperationRecord): boolean
 }
 
 /**

@@ -53,8 +53,8 @@ export async function runRegions(applications: Applications, options: RegionsRun
   const raw = await RawNodes.open(applications.nodes, postgres, 'tidemark verify')
   const startedAt = performance.now()
   const recorders = { fenced: new Recorder(), control: new Recorder() }
-  const tell = () => onProgress({ elapsedMs: performance.now() - startedAt, durationMs, reads: recorders.fenced.reads })
-  const progress = setInterval(tell, PROGRESS_MS)
+  const reportProgress = () => onProgress({ elapsedMs: performance.now() - startedAt, durationMs, reads: recorders.fenced.reads })
+  const progress = setInterval(reportProgress, PROGRESS_MS)
   const run = async () => {
     const users = await runUsers({
       ...options,

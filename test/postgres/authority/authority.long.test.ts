@@ -98,7 +98,7 @@ test('the operator counts more, until he lets go', async () => {
   expect(await failure(save())).toMatchObject({ code: 'TIDEMARK_NO_PRIMARY' })
 })
 
-describe('what cannot be an authority is told at once, without its password', () => {
+describe('what cannot be an authority is rejected at once, without its password', () => {
   test.each([
     ['a number', 5, /authority is 5 without a host; expected 'postgres:/],
     ['nothing', [], /authority is an empty list/],

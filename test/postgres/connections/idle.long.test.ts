@@ -108,7 +108,7 @@ describe('while the process was idle', () => {
     expect([await bodies('primary'), await bodies('replica-1')]).toEqual([['before'], ['after', 'before']])
   })
 
-  test('the same, and only another process tells, which has missed the old primary', async () => {
+  test('the same, and the only evidence comes from another process, which has missed the old primary', async () => {
     await cluster.stop('replica-2')
     const other = await openWaiting(cluster, { pollIntervalMs: 50 })
     await cluster.freeze('primary')
@@ -129,7 +129,7 @@ describe('while the process was idle', () => {
     await until(() => warnings.some(each => /^replica-1 is a stray/.test(each)), 'the operator is told')
   })
 
-  test('a standby was promoted, and nothing tells whether by mistake: nobody gets writes, and both are named', async () => {
+  test('a standby was promoted, and nothing shows whether by mistake: nobody gets writes, and both are named', async () => {
     await db.close()
     db = await open(['primary', 'replica-1'])
     await isIdle()

@@ -58,7 +58,7 @@ test('a client that floods the primary delays only itself', async () => {
   await ended
 })
 
-test('with floodPerSecond a client that floods is slowed down, and the operator is told', async () => {
+test('with floodPerSecond a client that floods is slowed down, and a warning is logged', async () => {
   const warnings: string[] = []
   // On a busy machine, the flood also overloads the replicas.
   const warn = (line: string) => line.includes('is overloaded') || warnings.push(line)

@@ -95,7 +95,7 @@ describe('under load', () => {
       await moreFrom(tally, 'replica-1')
       await until(() => tally.unfenced > 0, 'control: an unfenced read misses a write')
       await working.stop()
-      expect(tally).toMatchObject({ violations: [], hangs: [], told: 0 })
+      expect(tally).toMatchObject({ violations: [], hangs: [], lossReports: 0 })
     })
   }
 
@@ -130,7 +130,7 @@ describe('under load', () => {
       return after.lastOutcome!.node === 'replica-1'
     }, 'it is used again')
     await working.stop()
-    expect(tally).toMatchObject({ violations: [], hangs: [], told: 0 })
+    expect(tally).toMatchObject({ violations: [], hangs: [], lossReports: 0 })
     expect(tally.unfenced).toBeGreaterThan(0)
   })
 })

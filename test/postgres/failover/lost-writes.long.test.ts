@@ -213,7 +213,7 @@ describe('after two promotions in a row', () => {
 describe('a write that no replica had received', () => {
   afterEach(close)
 
-  test('is told by the outcome and an event, or by an error, once; then its session goes on', async () => {
+  test('is reported by the outcome and an event, or by an error, once; then its session goes on', async () => {
     await start(2)
     const [reissue, error] = await Promise.all([open(), open({ lostWrites: 'error' })])
     const kept = error.session()

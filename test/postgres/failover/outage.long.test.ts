@@ -65,7 +65,7 @@ test('writes resume after a promotion without a restart, and the old primary, re
   expect((await control.stop()).violations).toEqual([])
 })
 
-test('without a primary, what replicas have is served, and everybody else is told before the outage ends', async () => {
+test('without a primary, what replicas have is served, and every other request gets an error before the outage ends', async () => {
   await start()
   const kept = db.session()
   await kept.query(SAVE, ['kept'])

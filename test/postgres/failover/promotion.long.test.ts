@@ -54,7 +54,7 @@ test('after a promotion writes go to the new primary, and the old primary is ref
   }
 })
 
-test('a token of the history before a promotion is judged, told and replaced, never compared as a number', async () => {
+test('a token of the timeline before a promotion is checked, reported and replaced, never compared as a number', async () => {
   await start(2)
   const lost: unknown[] = []
   const listener = (message: unknown) => lost.push(message)

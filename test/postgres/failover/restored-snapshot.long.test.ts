@@ -65,7 +65,7 @@ async function read(session: ReturnType<Tidemark['session']>, body: string) {
   return [(await session.query(FIND, [body])).rowCount, session.lastOutcome!.possiblyLost]
 }
 
-test.each(['a new', 'a running'])('%s process tells the loss once, and then uses the replica again', async kind => {
+test.each(['a new', 'a running'])('%s process reports the loss once, and then uses the replica again', async kind => {
   const db = kind === 'a new' ? await started() : survivor
   expect(await read(db.session(kept), 'kept')).toEqual([1, false])
   const first = db.session(lost)
@@ -82,7 +82,7 @@ test("with lostWrites: 'error' one read fails, also after a new write", async ()
   expect(await read(session, 'new')).toEqual([1, false])
 })
 
-test('a token store forgets the lost position when its user has been told', async () => {
+test('a token store forgets the lost position once the loss has been reported', async () => {
   const ann = () => read(survivor.session(undefined, { user: 'ann' }), 'lost')
   expect(await ann()).toEqual([0, true])
   expect(await ann()).toEqual([0, false])

@@ -117,7 +117,7 @@ test('after a failover a read-only role can dump the database, and no dump has t
   for (const { stdout } of dumps) expect(stdout).not.toMatch(/tidemark-decision|lo_create/)
 })
 
-test('the new number of the present timeline stays for older releases, and they are told of new decisions', async () => {
+test('the new number of the present timeline stays for older releases, and they see new decisions', async () => {
   await as('app', client => client.query(`SELECT lo_create(${DECISION + 1}), lo_create(${EPOCH_2_001})`))
   const nodes = [{ name: primary, url: urlAs('app') }]
   await using db = await openWaiting(cluster, { nodes, pollIntervalMs: 50 })

@@ -128,7 +128,7 @@ const failsAtCommit: Write = async (client, id) => {
 }
 const addInSession = (id: number) => writer.session().transaction(transaction => transaction.query(ADD, [id]))
 
-describe('another process sees what an answer has told of', () => {
+describe('another process sees what a response has revealed', () => {
   test.each<[string, Write]>([
     ['pool.query', (_, id) => writer.pool.query(ADD, [id])],
     ['a function', (_, id) => writer.pool.query('SELECT add_item($1)', [id])],

@@ -356,11 +356,11 @@ describe.skipIf(pgBouncerMissing !== undefined)(name, () => {
     )
     await cluster.caughtUp()
     await open({ pool: { max: 10 } }, { default_pool_size: 10 })
-    let told = 0
-    db.pool.on('connect', client => client.on('notice', () => told++))
+    let notices = 0
+    db.pool.on('connect', client => client.on('notice', () => notices++))
     // Each has a session of its own behind the pooler, and most of those are new.
     await Promise.all(Array.from({ length: 10 }, () => db.eventual.query('/* tidemark: replica */ SELECT told()')))
-    expect(told).toBe(10)
+    expect(notices).toBe(10)
   })
 
   test('a migration that the replicas lack: the primary answers', async () => {

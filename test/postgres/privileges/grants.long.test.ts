@@ -239,7 +239,7 @@ describe('Tidemark asks as another user than the application', () => {
   })
 })
 
-test('after a failover and a restart nobody is told of a loss whose writes are there', async () => {
+test('after a failover and a restart no loss is reported for writes that survived', async () => {
   const before = await openAs('app')
   const tokens = await Promise.all(
     Array.from({ length: USERS }, async (_, n) => {
@@ -257,7 +257,7 @@ test('after a failover and a restart nobody is told of a loss whose writes are t
   await cluster.caughtUp('replica-2')
   await cluster.restart('replica-1')
 
-  const told = async (user: string, config: Partial<TidemarkConfig> = {}) => {
+  const countReports = async (user: string, config: Partial<TidemarkConfig> = {}) => {
     const db = await openAs(user, config)
     try {
       await until(() => db.status().some(({ node, timeline }) => node === 'replica-2' && timeline === 2), 'replica-2 follows')
@@ -275,8 +275,8 @@ test('after a failover and a restart nobody is told of a loss whose writes are t
       await db.close()
     }
   }
-  expect(await told('app')).toBe(0)
-  expect(await told('bare', { monitor: { user: 'watcher', password: 'secret' } })).toBe(0)
+  expect(await countReports('app')).toBe(0)
+  expect(await countReports('bare', { monitor: { user: 'watcher', password: 'secret' } })).toBe(0)
   // Control: this role may see where servers are, and not what a failover has kept.
-  expect(await told('monitored')).toBe(USERS)
+  expect(await countReports('monitored')).toBe(USERS)
 }, 60_000)

@@ -25,7 +25,7 @@ afterAll(async () => {
   await regions?.close()
 })
 
-test('an idle region has nothing of the user, so no loss is told', async () => {
+test('an idle region has nothing of the user, so no loss is reported', async () => {
   // The first request may be served before the process knows the other region.
   for (const user of ['ada', 'grace', 'mary']) {
     const session = db.session(undefined, { user })

@@ -87,7 +87,7 @@ test('a region that cannot be reached makes its travellers wait, and no write fa
   }
 })
 
-test('a user who may not write to tidemark_regions is told the command', async () => {
+test('a user who may not write to tidemark_regions gets the command that fixes it', async () => {
   const { regions: addresses, ...others } = await config()
   const url = new URL(String(addresses!.eu!.primary))
   url.username = 'app'
@@ -97,7 +97,7 @@ test('a user who may not write to tidemark_regions is told the command', async (
   expect(warnings.join('\n')).toContain('run: GRANT SELECT, INSERT, DELETE ON tidemark_regions TO app;')
 })
 
-test('with three regions, tables without a rule which version wins are told', async () => {
+test('with three regions, tables without a rule which version wins cause a warning', async () => {
   const { regions: addresses, ...others } = await config()
   const ap = { primary: 'postgres://127.0.0.1:1/nowhere' }
   await (await tidemark({ ...others, regions: { ...addresses, ap } })).close()
@@ -106,7 +106,7 @@ test('with three regions, tables without a rule which version wins are told', as
   expect(warnings.join('\n')).not.toContain('no rule')
 })
 
-test('rows and positions that come by two subscriptions are told', async () => {
+test('rows and positions that come by two subscriptions cause a warning', async () => {
   const before = await config()
   await (await tidemark(before)).close()
   expect(warnings.join()).not.toContain('subscription')

@@ -94,24 +94,24 @@ test('on a new device, a process that has just started finds the write, too', as
   expect(laptop.lastOutcome?.possiblyLost).toBe(false)
 })
 
-test('on a new device, each read tells as long as a region that may have her write does not answer', async () => {
+test("on a new device, each read reports a fallback as long as a region that may have the user's write does not answer", async () => {
   const user = 'ann'
   await databases.eu!.session(undefined, { user }).query(SAVE, ['on the phone', 'low tide'])
   await regions.unplug('eu')
   const laptop = databases.us!.session(undefined, { user })
-  const isTold = { guarantee: 'eventual', fallback: 'other-region', possiblyLost: false }
+  const reportedOutcome = { guarantee: 'eventual', fallback: 'other-region', possiblyLost: false }
   const { rows } = await laptop.query(READ, ['on the phone'])
-  expect([rows.length, laptop.lastOutcome]).toEqual([0, expect.objectContaining(isTold)])
+  expect([rows.length, laptop.lastOutcome]).toEqual([0, expect.objectContaining(reportedOutcome)])
   const next = databases.us!.session(laptop.token(), { user })
   await next.query(READ, ['on the phone'])
-  expect(next.lastOutcome).toMatchObject(isTold)
+  expect(next.lastOutcome).toMatchObject(reportedOutcome)
   await regions.heal()
   await regions.caughtUp()
   expect((await next.query(READ, ['on the phone'])).rows).toEqual([{ caption: 'low tide' }])
   expect(next.lastOutcome?.guarantee).toBe('read-your-writes')
 })
 
-test('if a write has to go on without an earlier one, it tells, or fails if that is wanted', async () => {
+test('if a write has to go on without an earlier one, it reports that, or fails if that is wanted', async () => {
   const author = databases.eu!.session()
   await author.query(SAVE, ['first photo', 'low tide'])
   await regions.partition('eu', 'us')
@@ -137,7 +137,7 @@ test('if a write has to go on without an earlier one, it tells, or fails if that
   expect(next.lastWrite?.lacksEarlier).toBeUndefined()
 })
 
-test('a token store tells a second device what was written in its region, and never fails', async () => {
+test('a token store lets a second device see what was written in its region, and never fails', async () => {
   const failures: unknown[] = []
   const onWarning = (warning: unknown) => failures.push(warning)
   subscribe('tidemark:warning', onWarning)
@@ -215,7 +215,7 @@ test.each([
   })
 })
 
-test('reads of a transaction on the primary tell that a write of another region has not arrived', async () => {
+test('reads of a transaction on the primary report that a write of another region has not arrived', async () => {
   await regions.partition('eu', 'us')
   onTestFinished(() => regions.heal().then(() => regions.caughtUp()))
   const author = databases.eu!.session()

@@ -28,9 +28,9 @@ const PADDING = ' '.repeat(70_000)
 const UNPARSED = [WHERE + ' '.repeat(9_000), WHERE + PADDING, `${WHERE} WHERE '' <> '${'x'.repeat(1_100_000)}'`]
 const rowsOf = (node: string) => [{ port: Number(new URL(cluster.url(node)).port) }]
 
-async function open(way: string, told = /too long|session state/, urls = cluster.urls) {
+async function open(way: string, expected = /too long|session state/, urls = cluster.urls) {
   const lines: string[] = []
-  const logger = { warn: (line: string) => told.test(line) && lines.push(line) }
+  const logger = { warn: (line: string) => expected.test(line) && lines.push(line) }
   if (way === 'library') {
     const db = await openWaiting(cluster, { logger, nodes: urls })
     onTestFinished(() => db.close())
@@ -42,7 +42,7 @@ async function open(way: string, told = /too long|session state/, urls = cluster
   return { db: proxy.db, lines, query: (query: { text: string }) => client.query(query) }
 }
 
-test.each(['library', 'proxy'])('%s: a replica serves long lists; other long reads are counted and told', async way => {
+test.each(['library', 'proxy'])('%s: a replica serves long lists; other long reads are counted and logged', async way => {
   const { db, lines, query } = await open(way)
   for (const each of [LIST, CHAIN])
     await until(async () => (await query(each)).rows[0].port === rowsOf('replica-1')[0]!.port, 'a replica serves', 30_000)
@@ -62,8 +62,8 @@ test.each([
   ['library', /more than 100 settings/, SETTINGS],
   ['proxy', /more than 100 settings/, SETTINGS],
   ['proxy', /before a Sync/, { text: `${WHERE} WHERE '' <> $1`, values: ['x'.repeat(1_100_000)] }],
-])('%s: past a size, the primary serves, and one line says %s', async (way, told, read) => {
-  const { lines, query } = await open(way, told)
+])('%s: past a size, the primary serves, and one line says %s', async (way, expected, read) => {
+  const { lines, query } = await open(way, expected)
   await until(
     async () => (await query({ text: WHERE })).rows[0].port === rowsOf('replica-1')[0]!.port,
     'a replica serves',
@@ -112,7 +112,7 @@ function newerServers(): Promise<string[]> {
   return Promise.all(cluster.urls.map(relayed))
 }
 
-test.each(['library', 'proxy'])('%s: reads that the parser rejects are counted, and told once', async way => {
+test.each(['library', 'proxy'])('%s: reads that the parser rejects are counted, and logged once', async way => {
   const { db, lines, query } = await open(way, /parser does not know|session state/, await newerServers())
   for (const text of [`${WHERE} ${NEW_WORDS}`, `${WHERE} ${NEW_WORDS} LIMIT 1`])
     expect((await query({ text })).rows).toEqual(rowsOf('primary'))

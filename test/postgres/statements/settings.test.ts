@@ -76,7 +76,7 @@ async function servedBy(role: string, db: Tidemark, text: string): Promise<void>
 }
 
 /** Reads meanwhile, since an idle process asks no server. */
-const untilTold = (db: Tidemark, lines: readonly string[], line: RegExp, text = PLAIN) =>
+const untilLogged = (db: Tidemark, lines: readonly string[], line: RegExp, text = PLAIN) =>
   until(() => read(db, text).then(() => line.test(lines.join())), `${line} is logged`, 20_000)
 
 test('a replica with another built-in setting serves nothing, from the first read on', async () => {
@@ -90,7 +90,7 @@ test('a reload of one server takes the replica out, and that of the other brings
   await servedBy('replica', db, DAY)
   await db.session().query('UPDATE events SET at = at')
   await alterSystem('primary', 'datestyle', 'German')
-  await untilTold(db, lines, /datestyle "ISO, MDY", and the primary's "German/)
+  await untilLogged(db, lines, /datestyle "ISO, MDY", and the primary's "German/)
   expect(await read(db, DAY)).toEqual({ role: 'primary', rows: await directly(DAY) })
   await alterSystem('replica-1', 'datestyle', 'German')
   await servedBy('replica', db, DAY)
@@ -101,7 +101,7 @@ test("an extension's setting keeps only the reads that use it on the primary", a
   await servedBy('replica', db, SEARCH)
   const before = await directly(SEARCH)
   await alterSystem('primary', 'pg_trgm.similarity_threshold', '0.1')
-  await untilTold(db, lines, /pg_trgm/, SEARCH)
+  await untilLogged(db, lines, /pg_trgm/, SEARCH)
   expect(await read(db, SEARCH)).toEqual({ role: 'primary', rows: await directly(SEARCH) })
   expect(await directly(SEARCH)).not.toEqual(before)
   await servedBy('replica', db, PLAIN)
@@ -113,14 +113,14 @@ test("a tenant that only the primary's pool sets is never read on the replica, a
   primary.on('connect', client => void client.query("SET app.tenant = 'b'; SET app.key = 'hidden'"))
   onTestFinished(() => primary.end())
   const { db, lines } = await open({ primary, waitForCatalog: false })
-  const isTold = async () => {
+  const isLogged = async () => {
     expect(await read(db, `${DOCS} WHERE current_setting('app.key', true) <> ''`)).toEqual({
       role: 'primary',
       rows: [{ tenant: 'b' }],
     })
     return lines.length > 0
   }
-  await until(isTold, 'the difference is found', 20_000)
+  await until(isLogged, 'the difference is found', 20_000)
   expect(lines.join()).toContain('app.key')
   expect(lines.join()).not.toContain('hidden')
 })
@@ -152,10 +152,10 @@ test('a setting that the role may not read does not keep other reads from the re
   await servedBy('replica', db, DOCS)
 })
 
-test('a time-out of one server is told, and the replica serves', async () => {
+test('a timeout that only one server sets is logged, and the replica serves', async () => {
   const { db, lines } = await open()
   await alterSystem('primary', 'statement_timeout', '1h')
-  await untilTold(db, lines, /statement_timeout/)
+  await untilLogged(db, lines, /statement_timeout/)
   await servedBy('replica', db, PLAIN)
   expect(lines).toEqual([expect.stringMatching(/statement_timeout "0", and the primary's "3600000"/)])
 })

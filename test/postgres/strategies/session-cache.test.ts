@@ -117,7 +117,7 @@ test('an aborted signal ends a transaction at once, also when no connection is f
   }
 })
 
-test('through HTTP nobody is shown what another user has written, not even when users are told apart wrongly', async () => {
+test('through HTTP nobody is shown what another user has written, not even when users are identified wrongly', async () => {
   const visit = async (user: unknown, text: string, values: unknown[]) => {
     const open = tokenExchange<PostgresSession>(db)
     const { session } = open(new Headers(), { user } as never)

@@ -449,7 +449,7 @@ describe('with less than the whole truth the same comparison finds stale reads (
 })
 
 describe('a snapshot', () => {
-  test('tells nothing while a cast that no text shows may read a table', async () => {
+  test('reports no tables while a cast that no text shows may read a table', async () => {
     for (const [target, context] of [
       ['int', 'as implicit'],
       ['json', ''],

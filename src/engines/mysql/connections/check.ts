@@ -45,7 +45,7 @@ export interface CheckContext {
   readonly onlyReads: boolean
   readonly settings: NodeSettings
   /** Whether the login shows which settings the application's user gets. */
-  readonly tellsSettings: boolean
+  readonly reportsSettings: boolean
   readonly batch?: CheckBatch | undefined
   /** Lets the application set the connection up. `undefined`: the connection is Tidemark's own. */
   readonly onConnection: ((connection: Connection) => void) | undefined
@@ -63,7 +63,7 @@ export async function check(wire: Wire, context: CheckContext): Promise<Checked>
   const row = ((await askOnce(CHECK).catch(unlessRefused)) ?? (await askOnce(PLAIN_CHECK)))[0]!
   const seen = await observer.observe(askOnce, row, sentAt)
   const { incarnation, role, refusal } = seen
-  const login = context.tellsSettings ? await askSettings(askOnce, row).catch(unlessRefused) : undefined
+  const login = context.reportsSettings ? await askSettings(askOnce, row).catch(unlessRefused) : undefined
   if (login !== undefined) settings.login = login
   const locate = async () => {
     const sentAt = clock.now()

@@ -23,7 +23,7 @@ const FRESH_PER_MS = 20
 const AWAITED_MS = 250
 /** The pause after a failed list grows to this multiple of the time that the list has taken. */
 export const MAX_PAUSE_FACTOR = 4
-const TOLD_AFTER = 3
+const LOG_AFTER = 3
 
 /** A promise: the verdict needs a list that is being read. It never rejects. */
 export type ReachesCode = boolean | Promise<boolean>
@@ -135,7 +135,7 @@ export class CodeWatch {
     } catch (error) {
       this.#dueAt = clock.now() + Math.max(FRESH_MS, tookMs() * Math.min(this.#failures, MAX_PAUSE_FACTOR))
       // The monitor tells of a server that is down.
-      if (this.#context.isPrimaryWell() && ++this.#failures === TOLD_AFTER) warn(`${NO_LIST}: ${describeError(error)}`)
+      if (this.#context.isPrimaryWell() && ++this.#failures === LOG_AFTER) warn(`${NO_LIST}: ${describeError(error)}`)
     } finally {
       tookMs()
     }

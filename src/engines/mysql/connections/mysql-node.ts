@@ -266,7 +266,7 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
     const isOwn = purpose !== undefined
     const onConnection = isOwn ? undefined : (connection: unknown) => void events.emit('connection', connection)
     const { settings } = this
-    const tellsSettings = !isOwn || purpose === 'catalog' || (purpose === 'monitor' && spec.monitor === undefined)
+    const reportsSettings = !isOwn || purpose === 'catalog' || (purpose === 'monitor' && spec.monitor === undefined)
     const batch = isForPolls(purpose) ? this.#batch : undefined
     const context = {
       observer: this.#observer,
@@ -274,7 +274,7 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
       clock,
       onlyReads: spec.balanced,
       settings,
-      tellsSettings,
+      reportsSettings,
       onConnection,
       batch,
     }

@@ -40,7 +40,7 @@ export class UnreplicatedTables {
   readonly #filters = new Map<string, Filter>()
   readonly #unlogged = new Set<string>()
   readonly #names = new Set<string>()
-  readonly #told = new Set<string>()
+  readonly #logged = new Set<string>()
   /** The nodes and roles for which some user was shown the filters. */
   readonly #shown = new Set<string>()
   #isAllUnlogged = false
@@ -95,7 +95,7 @@ export class UnreplicatedTables {
     if (server === undefined || !node.usable || node.refusal !== undefined) return
     const own = node.role === 'primary' ? logFilters : filters
     if (own !== undefined) this.#shown.add(`${node.role} ${node.id}`)
-    else if (!this.#shown.has(`${node.role} ${node.id}`)) this.#tell(hiddenFilters(server))
+    else if (!this.#shown.has(`${node.role} ${node.id}`)) this.#log(hiddenFilters(server))
     for (const filter of own ?? []) {
       const name = `${node.id} has ${describeFilter(filter)}`
       if (this.#filters.has(name)) continue
@@ -106,10 +106,10 @@ export class UnreplicatedTables {
 
   /** The statement may have written, and no replica will get that. */
   noteUnlogged({ words }: Statement): void {
-    this.#tell(UNLOGGED)
+    this.#log(UNLOGGED)
     this.#isAllUnlogged ||= words === undefined || this.#unlogged.size > MAX_WORDS
     if (this.#isAllUnlogged) {
-      this.#tell(ALL_UNLOGGED)
+      this.#log(ALL_UNLOGGED)
       return
     }
     const known = this.#unlogged.size
@@ -150,7 +150,7 @@ export class UnreplicatedTables {
       })
     } catch (error) {
       this.#dueAt = clock.now() + Math.max(FILTERED_MS, tookMs() * Math.min(this.#failures++, MAX_PAUSE_FACTOR))
-      if (this.#listedReasons < this.#reasons) this.#tell(`${NO_LIST}: ${describeError(error)}`, NO_LIST)
+      if (this.#listedReasons < this.#reasons) this.#log(`${NO_LIST}: ${describeError(error)}`, NO_LIST)
     } finally {
       tookMs()
     }
@@ -172,13 +172,13 @@ export class UnreplicatedTables {
     }
     for (const [reason, names] of lacking) {
       const shown = names.length > 5 ? `${names.slice(0, 5).join(', ')} and others` : names.join(', ')
-      this.#tell(`the primary serves all reads of ${shown}, all views and all read-only transactions, because ${reason}`, reason)
+      this.#log(`the primary serves all reads of ${shown}, all views and all read-only transactions, because ${reason}`, reason)
     }
   }
 
-  #tell(message: string, subject = message): void {
-    if (this.#told.has(subject)) return
-    this.#told.add(subject)
+  #log(message: string, subject = message): void {
+    if (this.#logged.has(subject)) return
+    this.#logged.add(subject)
     this.#context.warn(message)
   }
 }

@@ -109,7 +109,7 @@ export class RoutedConnection extends EventEmitter {
       })
     const execute = (values: unknown, done: unknown) => this.execute(options, values, done)
     const prepared = this.#run({ sql: 'SELECT @@version', send })
-    this.#tell(
+    this.#callBack(
       prepared.then(([statement]) => Object.assign(statement, { execute, close: () => this.unprepare(options) }) as never),
       callback,
     )
@@ -120,11 +120,11 @@ export class RoutedConnection extends EventEmitter {
   }
 
   ping(callback?: Callback<unknown>): void {
-    this.#tell(this.#run({ sql: 'SELECT 1', send: (connection, done) => connection.ping(done) }).then(nothing), callback)
+    this.#callBack(this.#run({ sql: 'SELECT 1', send: (connection, done) => connection.ping(done) }).then(nothing), callback)
   }
 
   reset(callback?: Callback<unknown>): void {
-    this.#tell(this.checkout.reset(), callback)
+    this.#callBack(this.checkout.reset(), callback)
   }
 
   /** The connection is closed at its release, since no reset brings the pool's own user back. */
@@ -133,11 +133,11 @@ export class RoutedConnection extends EventEmitter {
       this.checkout.spoil()
       connection.changeUser(typeof options === 'function' ? {} : options, done)
     }
-    this.#tell(this.#run({ sql: 'USE another_user', send }).then(nothing), typeof options === 'function' ? options : callback)
+    this.#callBack(this.#run({ sql: 'USE another_user', send }).then(nothing), typeof options === 'function' ? options : callback)
   }
 
   connect(callback?: Callback<unknown>): void {
-    this.#tell(Promise.resolve(this), callback)
+    this.#callBack(Promise.resolve(this), callback)
   }
 
   escape(value: unknown): string {
@@ -197,7 +197,7 @@ export class RoutedConnection extends EventEmitter {
     return Promise.reject(Object.assign(new Error("Can't add new command when connection is in closed state"), { fatal: true }))
   }
 
-  #tell<R>(work: Promise<R>, callback: Callback<R> | undefined): void {
+  #callBack<R>(work: Promise<R>, callback: Callback<R> | undefined): void {
     callBack(work, callback ?? (error => error && this.emit('error', error)))
   }
 

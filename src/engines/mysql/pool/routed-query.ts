@@ -126,7 +126,7 @@ export class RoutedQuery extends EventEmitter implements Request {
 
   /** Tells the caller of the end of `work`, in the present context. `unheard` gets an error that nobody listens to. */
   follow(work: Promise<Result>, unheard?: (error: unknown) => void): this {
-    const tell = (error: unknown, [rows, fields]: readonly unknown[] = []) => {
+    const deliver = (error: unknown, [rows, fields]: readonly unknown[] = []) => {
       if (this.#callback === undefined) {
         if (error && this.listenerCount('error') > 0) this.emit('error', error)
         else if (error) unheard?.(error)
@@ -137,8 +137,8 @@ export class RoutedQuery extends EventEmitter implements Request {
     }
     const end = (error: unknown, result?: readonly unknown[]) => {
       this.#emitHeaders()
-      if (this.#held === undefined) return tell(error, result)
-      this.#held.add(inThisContext(() => tell(error, result)))
+      if (this.#held === undefined) return deliver(error, result)
+      this.#held.add(inThisContext(() => deliver(error, result)))
       this.#held.release()
     }
     // Outside the promise chain, an exception of the application is an uncaught one, as with the driver.

@@ -10,7 +10,7 @@ const KIND = /^\s*(set\s+(?:(?:session|local)\s+)?[@\w.]+|\w+)/i
 
 export class DroppedState {
   readonly #warn: (message: string) => void
-  readonly #told = new Set<string>()
+  readonly #logged = new Set<string>()
 
   constructor(warn: (message: string) => void) {
     this.#warn = warn
@@ -25,21 +25,21 @@ export class DroppedState {
   /** The statement has left state, and no statement has followed on its connection. */
   ofStatement(sql: string): void {
     const kind = KIND.exec(sql)?.[1]?.replace(/\s+/g, ' ').toUpperCase()
-    this.#tell(
+    this.#log(
       `${kind === undefined ? 'a statement' : `"${kind} …"`} has left session state or an open transaction, and its connection was released at once. Tidemark has removed that state, so later statements run without it. Send statements that belong together on one connection from getConnection(). For settings of all connections, use pool.on('connection'). For an ORM's migrations, see docs/recipes/mysql.md`,
     )
   }
 
   /** A connection was released with writes that were not committed. */
   ofTransaction(): void {
-    this.#tell(
+    this.#log(
       'a connection was released with uncommitted writes, and Tidemark has rolled them back. Commit before the release. If autocommit is off, write on a connection from getConnection(), not by pool.query()',
     )
   }
 
-  #tell(message: string): void {
-    if (this.#told.has(message) || this.#told.size >= MAX_KINDS) return
-    this.#told.add(message)
+  #log(message: string): void {
+    if (this.#logged.has(message) || this.#logged.size >= MAX_KINDS) return
+    this.#logged.add(message)
     this.#warn(message)
   }
 }

@@ -74,7 +74,7 @@ describe('MariaDB', () => {
   })
 })
 
-test('only a single header tells the position of a commit', () => {
+test('only a single header gives the position of a commit', () => {
   const header = (gtids: string[], systemVariables = {}) => ({ stateChanges: { gtids, systemVariables } })
   expect(positionInAnswer(header([`${A}:22-23`]), 'life')).toEqual(Position.at(lineageIn(A, 'life'), 23n))
   expect(positionInAnswer(header([], { last_gtid: '0-1-7' }), 'life')).toEqual(Position.at(lineageIn('0-1', 'life'), 7n))

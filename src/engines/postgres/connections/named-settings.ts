@@ -26,7 +26,7 @@ export interface NamedSettingsContext {
 export class NamedSettings implements SettingsCheck {
   readonly #names: Set<string>
   readonly #context: NamedSettingsContext
-  readonly #told = new Set<string>()
+  readonly #logged = new Set<string>()
 
   /** `names`: the set that each node's `SettingsWatch` asks for. */
   constructor(names: Set<string>, context: NamedSettingsContext) {
@@ -43,7 +43,7 @@ export class NamedSettings implements SettingsCheck {
     const { cluster, nodes } = this.#context
     const ofPrimary = nodes().find(({ node }) => node === cluster.primary)?.settings.samples.application?.named
     for (const name of names) {
-      if (!this.#names.has(name) && this.#names.size >= MAX_NAMES) return this.#tell(TOO_MANY, 'Use fewer names')
+      if (!this.#names.has(name) && this.#names.size >= MAX_NAMES) return this.#logObstacle(TOO_MANY, 'Use fewer names')
       const value = ofPrimary?.get(name)
       // The primary is down, and was never asked.
       if (value === undefined) continue
@@ -67,16 +67,16 @@ export class NamedSettings implements SettingsCheck {
 
   /** The line shows no value, since a setting may hold a secret. */
   #differing(node: Node, name: string): SettingsObstacle {
-    return this.#tell(`the setting ${name} may differ between ${node.id} and the primary`, 'Give both the same value')
+    return this.#logObstacle(`the setting ${name} may differ between ${node.id} and the primary`, 'Give both the same value')
   }
 
-  #tell(reason: string, advice: string): SettingsObstacle {
+  #logObstacle(reason: string, advice: string): SettingsObstacle {
     this.#warnOnce(`reads that use a setting run on the primary: ${reason}. ${advice}`)
     return { reason }
   }
 
   #warnOnce(line: string): void {
-    if (!this.#told.has(line)) this.#context.warn(line)
-    this.#told.add(line)
+    if (!this.#logged.has(line)) this.#context.warn(line)
+    this.#logged.add(line)
   }
 }

@@ -64,8 +64,8 @@ export async function readTimelineHistory(
   // ways.
   const first = clock.now() + timeoutMs / 2
   const replication: pg.ClientConfig & { replication: string } = { ...clientConfig, replication: 'database' }
-  const told = await tryAsking(driver, replication, first, clock, client => askProtocol(client, timeline))
-  if (told !== undefined) return { timeline, ancestors: told, source: 'replication-protocol' }
+  const ancestors = await tryAsking(driver, replication, first, clock, client => askProtocol(client, timeline))
+  if (ancestors !== undefined) return { timeline, ancestors, source: 'replication-protocol' }
   return tryAsking(driver, clientConfig, deadline, clock, async (client): Promise<TimelineHistory | undefined> => {
     const read = await askFile(client, timeline).catch(() => undefined)
     if (read !== undefined) return { timeline, ancestors: read, source: 'history-file' }

@@ -17,7 +17,7 @@ export interface Notified {
   /** Called once, when the notification arrives. If it returns a promise, the listeners are called after that. */
   hold(): Promise<unknown> | undefined
   /** Called before each listener, in its context. */
-  tell(): void
+  onDeliver(): void
 }
 
 export class ClientEvents {
@@ -88,7 +88,7 @@ export class ClientEvents {
   emit(event: string, args: readonly unknown[] = []): void {
     for (const listener of EventEmitter.prototype.rawListeners.call(this.#emitter, event) as Listener[]) {
       const call = () => {
-        if (event === 'notification') this.#onNotification?.tell()
+        if (event === 'notification') this.#onNotification?.onDeliver()
         listener.call(this.#client, ...args)
       }
       const context = this.#ofListeners?.get(listener) ?? this.#ofUser

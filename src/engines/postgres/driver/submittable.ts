@@ -59,12 +59,12 @@ export async function sendSubmittable(
       resolve({ finish: failure => (failure === undefined ? succeed() : handleError.call(submittable, failure, undefined)) })
     }
     submittable.handleError = (...args) => {
-      const tell = () => handleError.apply(submittable, args)
+      const deliverError = () => handleError.apply(submittable, args)
       // Outside the promise chain, an exception of the application is an uncaught one, as with the driver.
-      const told = holdError()?.then(() => new Promise(done => process.nextTick(() => done(tell()))))
+      const delivered = holdError()?.then(() => new Promise(done => process.nextTick(() => done(deliverError()))))
       const end = () => resolve({ error: args[0], finish: () => {} })
-      whenSettled(connection, args[0], told === undefined ? end : () => void told.then(end))
-      if (told === undefined) tell()
+      whenSettled(connection, args[0], delivered === undefined ? end : () => void delivered.then(end))
+      if (delivered === undefined) deliverError()
     }
   })
   // On a connection that pipelines, the driver refuses cursors.

@@ -83,7 +83,7 @@ export class Checkout extends SqlCheckout<PostgresTypes, HeldConnection> {
    */
   readonly notified: Notified = {
     hold: () => this.#options.statements.executor.commitWait?.hold(),
-    tell: () => sessionOf(this.#options.scope())?.causal.sawUnbounded(undefined),
+    onDeliver: () => sessionOf(this.#options.scope())?.causal.sawUnbounded(undefined),
   }
 
   /**
@@ -182,7 +182,7 @@ export class Checkout extends SqlCheckout<PostgresTypes, HeldConnection> {
   }
 
   override readPinned(statement: ClientStatement<PostgresTypes>): Promise<pg.QueryResult> {
-    if (this.#pinnedBy !== undefined && statement.classified.standby) this.#options.statements.setUps.tellOfPin(this.#pinnedBy)
+    if (this.#pinnedBy !== undefined && statement.classified.standby) this.#options.statements.setUps.logPin(this.#pinnedBy)
     return super.readPinned(statement)
   }
 

@@ -28,11 +28,11 @@ export interface Pin {
 
 /** Enough for a time zone for each user. */
 const MAX_ANSWERS = 1_000
-const MAX_TOLD = 20
+const MAX_LOGGED = 20
 
 export class ClientSetUps {
   readonly #answers = new RecentMap<string, pg.QueryResult>(MAX_ANSWERS)
-  readonly #told = new Set<string>()
+  readonly #logged = new Set<string>()
   readonly #warn: (message: string) => void
   readonly #cluster: () => Cluster
 
@@ -68,9 +68,9 @@ export class ClientSetUps {
   }
 
   /** Logs, once for each setting, that it has kept a read on the primary. */
-  tellOfPin({ name, path }: Pin): void {
-    if (name === undefined || this.#told.has(name) || this.#told.size >= MAX_TOLD) return
-    this.#told.add(name)
+  logPin({ name, path }: Pin): void {
+    if (name === undefined || this.#logged.has(name) || this.#logged.size >= MAX_LOGGED) return
+    this.#logged.add(name)
 
     const starting = startingPath(this.#cluster())
     const advice =

@@ -48,13 +48,13 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
   #mayHoldLock = false
   #isTerminated = false
   /** An error has told that the connection ends. Its socket may still be open. */
-  #hasToldEnd = false
+  #hasFatalError = false
   /** Whether a statement may have left any state, and the lease has not been told yet. */
   #leavesAny = false
   /** The error of one of our own statements, which has aborted the application's transaction. */
   #ownError: Error | undefined
   /** Whether the application has got an error in the open transaction. */
-  #hasToldError = false
+  #hasReturnedError = false
   /** The client's settings, as long as the connection gets them for each transaction. */
   #settings: CarriedSettings | undefined
 
@@ -99,7 +99,7 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
 
   /** The driver has errors of its own, as from a type parser. The server's transaction goes on after those. */
   override get isBroken(): boolean {
-    return super.isBroken && (this.#hasToldEnd || isDestroyed(this.lease.connection))
+    return super.isBroken && (this.#hasFatalError || isDestroyed(this.lease.connection))
   }
 
   override get isEnded(): boolean {
@@ -183,7 +183,7 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
   }
 
   protected send(statement: ClientStatement<PostgresTypes>, plan: StepPlan): Promise<StepAnswer<pg.QueryResult>> {
-    if (!this.inTransaction) this.#hasToldError = false
+    if (!this.inTransaction) this.#hasReturnedError = false
     const before = plan.policy?.remoteApply ? this.#sendOwn(REMOTE_APPLY_LOCAL) : this.askIsolation(statement.classified)
     const waits = before !== undefined && !isPipelined(this.lease.connection)
     return waits ? before.then(() => this.#send(statement, plan)) : this.#send(statement, plan)
@@ -219,7 +219,7 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
     const own = this.#ownError ?? (isAbortedBehind ? positionError : undefined)
     this.#ownError = undefined
     if (own !== undefined || error !== undefined) return own ?? error
-    return statement.commits && result?.command === 'ROLLBACK' && !this.#hasToldError ? new Error(ABORTED) : undefined
+    return statement.commits && result?.command === 'ROLLBACK' && !this.#hasReturnedError ? new Error(ABORTED) : undefined
   }
 
   #settingsFor({ statement }: Classified): readonly string[] | undefined {
@@ -259,8 +259,8 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
           const isReplaced = asks === 'begin' && !lease.pooler!.noteAnswer(reply.position as PooledRow, lease.identity)
           const error = this.#errorOf(failure ?? (isReplaced ? new ServerReplacedError() : undefined), reply, classified)
           const asked = asks === 'commit' || asks === 'bound' ? reply : undefined
-          const told = this.#answerOf(error === undefined ? reply.result : undefined, error, asked)
-          resolve(stopWatching === undefined ? told : stopWatching().then(() => told))
+          const answer = this.#answerOf(error === undefined ? reply.result : undefined, error, asked)
+          resolve(stopWatching === undefined ? answer : stopWatching().then(() => answer))
         })
       sendStatement(
         lease,
@@ -305,8 +305,8 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
   }
 
   #answerOf(result: pg.QueryResult | undefined, error: unknown, asked?: Reply): StepAnswer<pg.QueryResult> {
-    this.#hasToldError ||= error !== undefined
-    this.#hasToldEnd ||= isServerError(error) ? breaksConnection(error) : rerouteReasonOf(error, true) !== undefined
+    this.#hasReturnedError ||= error !== undefined
+    this.#hasFatalError ||= isServerError(error) ? breaksConnection(error) : rerouteReasonOf(error, true) !== undefined
     return {
       result,
       error,

@@ -371,7 +371,7 @@ describe('the tables that a text writes', () => {
     'create rule r as on insert to t do also delete from u',
     'truncate t',
     'call p()',
-  ])('nothing that can be told: %s', text => expect(analyse(text).targets).toEqual([]))
+  ])('no target can be determined: %s', text => expect(analyse(text).targets).toEqual([]))
 })
 
 test.each([

@@ -63,7 +63,7 @@ export class CatalogClassifier {
   /** Verdicts that hold for every search path and all settings. A migration ends them, since it brings new judgements. */
   readonly #kept = new WeakMap<Judgement, Classified>()
   #warnedOfCrashAt = Number.NEGATIVE_INFINITY
-  #hasToldOfLongCode = false
+  #hasLoggedLongCode = false
   /** What the parser found out about each recent SQL text. `undefined` until the parser has been loaded. */
   #cache: StatementCache | undefined
 
@@ -117,7 +117,7 @@ export class CatalogClassifier {
     const isRefused = statement.kind === 'read' && !anywhere.verdict.allowed
     const isDoubtful = path !== null && (anywhere.state === 'any' || isRefused)
     const { verdict, state } = isDoubtful ? known.judgedBy(catalog.onPath(path)) : anywhere
-    if (isRefused && verdict.reason?.endsWith(UNREAD)) this.#tellOfLongCode(verdict.reason)
+    if (isRefused && verdict.reason?.endsWith(UNREAD)) this.#logLongCode(verdict.reason)
 
     const standby = verdict.allowed && !anywhere.isRefused
     const dependsOnPath = isDoubtful || statement.hasBackslash
@@ -236,9 +236,9 @@ export class CatalogClassifier {
     return asked && keepAliveFor(clock, asked)
   }
 
-  #tellOfLongCode(reason: string): void {
-    if (!this.#hasToldOfLongCode) this.#options.warn(`the primary serves a read, because ${reason}. Split source of over 64 kB`)
-    this.#hasToldOfLongCode = true
+  #logLongCode(reason: string): void {
+    if (!this.#hasLoggedLongCode) this.#options.warn(`the primary serves a read, because ${reason}. Split source of over 64 kB`)
+    this.#hasLoggedLongCode = true
   }
 
   #warnOfCrash(text: string): void {

@@ -146,7 +146,7 @@ test('a blocked event loop does not count as the time of a look-up', async () =>
   expect(server.lookUps).toBe(2)
 })
 
-test('a long pause between look-ups is told, and those that statements waited for do not add up', async () => {
+test('a long pause between lookups is logged, and those that statements waited for do not add up', async () => {
   const { clock, lines, watch, learn } = watchWith(1_000)
   for (let n = 0; n < 20; n++) await learn(`name ${n}`)
   watch.want(new NameList(['last']))
@@ -165,7 +165,7 @@ test('a check that times out behind the monitor runs on a connection of its own'
   expect([watch.isCertain(), lines]).toEqual([true, []])
 })
 
-test('checks that fail back off however often reads ask, are told once, and recover', async () => {
+test('checks that fail back off however often reads request them, are logged once, and recover', async () => {
   const { clock, lines, server, watch, learn } = watchWith(500)
   const askFor = async (ms: number) => {
     for (const until = clock.now() + ms; clock.now() < until; await clock.advance(100)) void watch.check()

@@ -30,7 +30,7 @@ const READING_SHARE = 0.1
 /** How much may go beyond that share: at the start, and after a migration. */
 const SPARE_READING_MS = 3_000
 /** A longer pause for the sake of that share is logged, once. */
-const TOLD_PAUSE_MS = 5_000
+const LOGGED_PAUSE_MS = 5_000
 const LOOK_UP_TIMEOUT_MS = 10_000
 /** The pauses after look-ups that have failed. The last one repeats. After a lock the second does, since other names wait. */
 const RETRY_PAUSES_MS = [0, 1_000, 2_000, 4_000]
@@ -64,7 +64,7 @@ export class CatalogWatch {
   #retryAt = Number.NEGATIVE_INFINITY
   /** The time at which the look-ups so far will be within their share again. */
   #withinShareAt = 0
-  #hasToldPause = false
+  #hasLoggedPause = false
   #isStopped = false
   #learningSince = 0
 
@@ -180,8 +180,8 @@ export class CatalogWatch {
     const allowedAt = Math.max(this.#retryAt, this.#withinShareAt - SPARE_READING_MS / READING_SHARE)
     const pauseMs = Math.max(GATHER_MS, allowedAt - clock.now())
     this.#timer = clock.setTimer(() => void this.#learn(), pauseMs)
-    if (pauseMs < TOLD_PAUSE_MS || this.#hasToldPause) return
-    this.#hasToldPause = true
+    if (pauseMs < LOGGED_PAUSE_MS || this.#hasLoggedPause) return
+    this.#hasLoggedPause = true
     this.#options.warn(
       `statements with new names run on the primary for ${Math.round(pauseMs / 1_000)} s, because the catalog is slow to read. Tidemark reads it for at most a tenth of the time`,
     )

@@ -18,7 +18,7 @@ const MAX_QUICK_OBJECTS = 5_000
 /** The pauses after failed checks, as multiples of the time that the check has taken. The last one repeats. */
 const PAUSE_FACTORS = [0, 2, 4, 8, 20]
 const MAX_PAUSE_MS = 60_000
-const TOLD_AFTER = 3
+const LOG_AFTER = 3
 const QUERY_CANCELED = '57014'
 /** The SQLSTATEs of a failed query, without those of a lost connection. */
 const QUERY_FAILED = /^(?!08|57P)[\dX][\dA-Z]{4}$/
@@ -74,7 +74,7 @@ export class FingerprintChecks {
     const times = (this.#failed?.times ?? 0) + 1
     const pauseMs = Math.min(MAX_PAUSE_MS, tookMs * PAUSE_FACTORS[Math.min(times, PAUSE_FACTORS.length) - 1]!)
     this.#failed = { node, times, retryAt: this.#clock.now() + pauseMs }
-    if (times !== TOLD_AFTER) return
+    if (times !== LOG_AFTER) return
     this.#warn(
       `reads of views, functions and policies run on the primary, because the catalog cannot be checked: ${describeError(cause)}`,
       cause,

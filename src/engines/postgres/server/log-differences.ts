@@ -8,8 +8,8 @@ import { ConnectionView } from './connection-view.js'
  * Warns once for each difference of a replica, now or later. As in `node-view.ts`, only views of one kind are compared.
  * Nodes change with every write, so two views are compared only once.
  */
-export function tellDifferences(cluster: Cluster, warn: (message: string) => void): void {
-  const told = new WeakMap<Node, ReadonlySet<string>>()
+export function logDifferences(cluster: Cluster, warn: (message: string) => void): void {
+  const logged = new WeakMap<Node, ReadonlySet<string>>()
   const compared = new WeakMap<NodeView, NodeView>()
   const compare = (node: Node) => {
     const { primary } = cluster
@@ -19,20 +19,20 @@ export function tellDifferences(cluster: Cluster, warn: (message: string) => voi
     const other = primary.views[kind]
     if (!(own instanceof ConnectionView && other instanceof ConnectionView) || compared.get(own) === other) return
     compared.set(own, other)
-    const differences = own.otherDifferencesFrom(other).filter(each => !told.get(node)?.has(each))
+    const differences = own.otherDifferencesFrom(other).filter(each => !logged.get(node)?.has(each))
     if (differences.length === 0) return
-    told.set(node, new Set([...(told.get(node) ?? []), ...differences]))
+    logged.set(node, new Set([...(logged.get(node) ?? []), ...differences]))
     warn(
       `${node.id} may return different results than the primary: its connections have ${differences.join('; ')}. It still serves reads. Give both the same settings, privileges and row-level policies`,
     )
   }
   for (const node of cluster.nodes) compare(node)
   cluster.onChange(compare)
-  tellRefusals(cluster, warn)
+  logRefusals(cluster, warn)
 }
 
 /** Warns at once when a replica that has served begins to differ. An outage is otherwise told after half a minute. */
-function tellRefusals(cluster: Cluster, warn: (message: string) => void): void {
+function logRefusals(cluster: Cluster, warn: (message: string) => void): void {
   const serving = new WeakSet(cluster.nodes.filter(node => node.usable))
   cluster.onChange(node => {
     if (node.usable) serving.add(node)
