@@ -119,14 +119,14 @@ export class Notes {
 
   /** The servers count the reads, so the proxy is not asked to judge itself. A connection reports its counts when it ends. */
   #scans() {
-    const ask = async (node, sql) => (await this.#cluster.query(node, sql))[0].n
+    const query = async (node, sql) => (await this.#cluster.query(node, sql))[0].n
     const scansOf = async node => {
       const deadline = Date.now() + 60_000
-      while ((await ask(node, `select count(*)::int as n from pg_stat_activity where usename = 'app'`)) > 0) {
+      while ((await query(node, `select count(*)::int as n from pg_stat_activity where usename = 'app'`)) > 0) {
         if (Date.now() > deadline) throw new Error(`the client has ended, and its connections to ${node} are still open`)
         await sleep(10)
       }
-      return ask(node, `select (seq_scan + idx_scan)::int as n from pg_stat_user_tables where relname = 'notes'`)
+      return query(node, `select (seq_scan + idx_scan)::int as n from pg_stat_user_tables where relname = 'notes'`)
     }
     return Promise.all(['primary', ...this.#cluster.replicas].map(scansOf))
   }

@@ -147,7 +147,7 @@ export class MemoryNode implements EngineNode<MemoryLease> {
     const abort = () => this.#drop(connection)
     signal?.addEventListener('abort', abort, { once: true })
     try {
-      const seen = await this.#ask(connection, CONNECT_TIMEOUT_MS)
+      const seen = await this.#queryPosition(connection, CONNECT_TIMEOUT_MS)
       // Before the first use, the core must know the server's incarnation and position.
       this.#cluster.observe(this.node, seen)
       return new MemoryLease(connection, seen, (lease, discard) => this.#giveBack(lease, discard))
@@ -162,7 +162,7 @@ export class MemoryNode implements EngineNode<MemoryLease> {
   async probe(timeoutMs: number): Promise<Observation> {
     const connection = this.#monitor?.open ? this.#monitor : this.#connect()
     this.#monitor = connection
-    return this.#ask(connection, timeoutMs)
+    return this.#queryPosition(connection, timeoutMs)
   }
 
   locate({ connection }: MemoryLease): Promise<Observation> {
@@ -188,7 +188,7 @@ export class MemoryNode implements EngineNode<MemoryLease> {
   }
 
   /** Returns the answer, or throws at the deadline. A connection that did not answer in time cannot be used again. */
-  async #ask(connection: MemoryConnection, timeoutMs: number): Promise<Observation> {
+  async #queryPosition(connection: MemoryConnection, timeoutMs: number): Promise<Observation> {
     const sentAt = this.#clock.now()
     const timer = this.#clock.setTimer(() => this.#drop(connection), timeoutMs, { keepAlive: true })
     try {
@@ -257,9 +257,9 @@ export class MemoryClient {
       try {
         // Asked after the write, on the same connection. So the position includes the write.
         const writing = lease.connection.send(server => server.put(key, value))
-        const asking = capture ? this.#where(lease, node).catch(() => undefined) : undefined
+        const locating = capture ? this.#where(lease, node).catch(() => undefined) : undefined
         await writing
-        const seen = await asking
+        const seen = await locating
         return { captured: seen && positionOf(seen), release: () => lease.release() }
       } catch (error) {
         const broken = !lease.connection.open
@@ -280,8 +280,8 @@ export class MemoryClient {
       // All three are sent at once. The server answers them in this order.
       const checking = form === 'checked' ? this.#where(lease, node) : undefined
       const reading = lease.connection.send(server => server.get(key))
-      const asking = form === 'plain' ? undefined : this.#where(lease, node)
-      const [checked, result, seen] = await Promise.all([checking, reading, asking])
+      const locating = form === 'plain' ? undefined : this.#where(lease, node)
+      const [checked, result, seen] = await Promise.all([checking, reading, locating])
       const position = seen && positionOf(seen)
       return { result, checked, ...(form === 'settling' ? { captured: position } : { bound: position }) }
     } finally {

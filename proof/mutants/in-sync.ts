@@ -74,7 +74,7 @@ export const IN_SYNC_MUTANTS: readonly SourceMutant[] = [
       'settles-no-in-doubt-commit',
       'session.causal.isInDoubt ||',
       '',
-      [WITHOUT_TOKEN, 'asks the primary after an in-doubt commit'],
+      [WITHOUT_TOKEN, 'queries the primary after an in-doubt commit, also in a fork, after a merge and by its token'],
     ],
   ]),
 ]

@@ -7,7 +7,7 @@ const rules = testIn('protocol/plan-rules.long')
 const harmless = (name: string) => testIn('statements/catalog')(`code that the catalog takes for harmless ${name}`)
 const LEAVES_NOTHING = harmless('leaves nothing to the next user on a replica')
 const plan = (test: string) => ['src/engines/postgres/send/plan.test.ts', test] as const
-const WITH_COMMIT = plan('behind a pooler, the position is asked for in the request that commits')
+const WITH_COMMIT = plan('behind a pooler, the position is queried in the request that commits')
 const BALANCED = plan('behind a balanced address, one read-only request checks the server before and after the read')
 const traced = testIn('protocol/tracers')
 const pooled = (name: string) => testIn('poolers/pooler-state.long')(`behind PgBouncer ${name}`)
@@ -24,7 +24,7 @@ export const PLANNER_MUTANTS: readonly SourceMutant[] = [
       'position-before-write',
       'pipelined([STATEMENT], behind)',
       'pipelined(behind, [STATEMENT])',
-      plan('a write that is a whole request commits before its position is asked for'),
+      plan('a write that is a whole request commits before its position is queried'),
     ],
     [
       'commits-open-transaction',
@@ -72,8 +72,13 @@ export const PLANNER_MUTANTS: readonly SourceMutant[] = [
       'true',
       plan('behind a pooler, a statement that may not run in a transaction goes alone'),
     ],
-    ['pooled-position-apart', 'inTurn([BEGIN, STATEMENT, COMMIT, ask])', 'inTurn([STATEMENT], [ask])', WITH_COMMIT],
-    ['pooled-commit-apart', 'inTurn([STATEMENT, ask])', 'inTurn([STATEMENT], [ask])', WITH_COMMIT],
+    [
+      'pooled-position-apart',
+      'inTurn([BEGIN, STATEMENT, COMMIT, positionQuery])',
+      'inTurn([STATEMENT], [positionQuery])',
+      WITH_COMMIT,
+    ],
+    ['pooled-commit-apart', 'inTurn([STATEMENT, positionQuery])', 'inTurn([STATEMENT], [positionQuery])', WITH_COMMIT],
     [
       'pooled-begin-takes-snapshot',
       '[BEGIN, position(internalQueries.position), COMMIT, STATEMENT]',
@@ -90,7 +95,7 @@ export const PLANNER_MUTANTS: readonly SourceMutant[] = [
       'bound-before-read',
       'pipelined([STATEMENT], [position(internalQueries.position)])',
       'pipelined([position(internalQueries.position)], [STATEMENT])',
-      plan("a read's bound is asked for after the read"),
+      plan("a read's bound is queried after the read"),
     ],
     [
       'fence-after-read',
@@ -104,7 +109,7 @@ export const PLANNER_MUTANTS: readonly SourceMutant[] = [
       'if (true) return',
       plan('for all facts, a statement that must be a whole request shares it with nothing'),
     ],
-    ['balanced-read-may-write', "asks === 'fence' ? [READ_ONLY] : []", '[]', BALANCED],
+    ['balanced-read-may-write', "fetches === 'fence' ? [READ_ONLY] : []", '[]', BALANCED],
   ]),
   ...mutantsOf('src/engines/postgres/driver/send-plan.ts', [
     [

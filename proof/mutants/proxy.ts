@@ -91,11 +91,11 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
       onPrimary('names a portal in a transaction'),
     ],
     ['unread-portal-moves', 'if (!runsAllPortals(request))', 'if (false)', onPrimary('leaves a portal unread')],
-    ['question-about-server-moves', 'shape.asksForServer', 'false', onPrimary('asks about the server')],
+    ['question-about-server-moves', 'shape.identifiesServer', 'false', onPrimary("queries the server's role")],
     ['primary-only-moves', 'if (standby)', 'if (true)', onPrimary('takes a lock')],
     ['computed-setting-moves', "if (readsSettings === 'any' &&", 'if (false &&', onPrimary('reads a setting of unknown name')],
     ['seeded-random-moves', 'shape.usesRandom', 'false', onPrimary('draws random numbers after a seed')],
-    ['transaction-time-moves', 'classified.dependsOnTransaction', 'false', onPrimary("asks for its transaction's time")],
+    ['transaction-time-moves', 'classified.dependsOnTransaction', 'false', onPrimary("reads its transaction's time")],
     [
       'old-literals-move',
       '!meansTheSame(prepared, state.dialect)',

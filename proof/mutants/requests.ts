@@ -23,7 +23,7 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
       'post-asks-for-position',
       'isAsWrite ?',
       'false ?',
-      rule("a POST's reads run on the primary beside a current replica, unless they ask for replicas"),
+      rule("a POST's reads run on the primary beside a current replica, unless they request replicas"),
     ],
     ['stream-keeps-its-token', 'request.isOver &&', 'false &&', through('Express', 'an event stream sees a later write')],
   ]),

@@ -72,7 +72,7 @@ export const SWITCHOVER_MUTANTS: readonly SourceMutant[] = [
       '&& false &&',
       [
         'src/engines/simulated/idle.test.ts',
-        'a waking process asks its authority during the polls, and again if they show a change',
+        'a waking process queries its authority during the polls, and again if they show a change',
       ],
     ],
   ]),

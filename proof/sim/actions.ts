@@ -29,7 +29,7 @@ const MARKING_MS = 2 * (GIVE_UP_MS + HOLD_MS)
  * Additional time if the caller gives up between the commit and the answer with its position. The write then succeeds, after the
  * router has asked the server for the position again, for at most a second on its clock.
  */
-const ASKING_AGAIN_MS = 2_000
+const POSITION_RETRY_MS = 2_000
 /** Additional time for each invalidated key if the cache hangs: 250 ms to read and 250 ms to set, on the router's clock. */
 const INVALIDATING_MS = 1_000
 /** Longer than the sum of all time-outs on the slowest clock. */
@@ -96,8 +96,8 @@ export async function act(plan: ActionPlan, noted: Noted, context: ActionContext
   } finally {
     abort?.cancel()
     if (noted.status === 'ok' && overlooked?.(noted.writes ?? [])) noted.overlooked = true
-    const askedAgain = writes && noted.status === 'ok' && context.session.lastWrite?.position === undefined
-    if (askedAgain && abort?.signal.aborted) noted.deadlineMs += ASKING_AGAIN_MS
+    const hasRetriedPosition = writes && noted.status === 'ok' && context.session.lastWrite?.position === undefined
+    if (hasRetriedPosition && abort?.signal.aborted) noted.deadlineMs += POSITION_RETRY_MS
     noted.end ??= simulation.now()
   }
 }

@@ -92,7 +92,7 @@ test('seed 6021532: a primary crashes while another region writes its first row'
   expect([violations, operations]).toEqual([[], 11])
 })
 
-test('seed 2100977: a new device cannot ask a region, goes there, and comes back to write', async () => {
+test('seed 2100977: a new device cannot query a region, goes there, and comes back to write', async () => {
   const { violations, operations } = await playRegions(STORED.find(each => each.seed === 2100977))
   expect([violations, operations]).toEqual([[], 12])
 })

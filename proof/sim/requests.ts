@@ -111,7 +111,7 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
   let start = arrived.sentAt
   const firstPrimary = Math.max(0, running.primaries.length - 1)
   for (const plan of step.actions) {
-    const asked = askedBy(plan, guarantee)
+    const asked = requestedGuarantee(plan, guarantee)
     const each = world.recorder.begin({ session: world.sessionOf(device.plan), user, device: id, start, asked })
     if (arrived.tokenless && user !== undefined && !world.joinsDevices && start === arrived.sentAt) each.tokenless = true
     noted.push(each)
@@ -154,7 +154,7 @@ function isUnstored({ user, history }: AppSession, { plan, storedUpTo }: SimWorl
 }
 
 /** The guarantee that the checker holds an action to. If a monotonic read answers `latest`, it checks both. */
-function askedBy({ action, latest }: ActionPlan, guarantee: Guarantee): Guarantee {
+function requestedGuarantee({ action, latest }: ActionPlan, guarantee: Guarantee): Guarantee {
   if (guarantee === 'monotonic-reads') return guarantee
   // A transaction that writes has no outcome, and claims nothing about the commits of others.
   if (action === 'transaction' || action === 'write') return 'read-your-writes'

@@ -100,14 +100,14 @@ async function explain(db: ShownDatabase, request: Request): Promise<Response> {
   if (!(request.headers.get('content-type') ?? '').startsWith('application/json')) return json({ error: 'send JSON' }, 415)
   const text = await textOf(request)
   if (text === undefined) return json({ error: 'too long' }, 413)
-  let asked: { readonly token?: unknown; readonly user?: unknown }
+  let input: { readonly token?: unknown; readonly user?: unknown }
   try {
-    asked = JSON.parse(text)
+    input = JSON.parse(text)
   } catch {
     return json({ error: 'not JSON' }, 400)
   }
-  if (asked === null || typeof asked !== 'object') return json({ error: 'send an object' }, 400)
-  const { token = '', user = '' } = asked
+  if (input === null || typeof input !== 'object') return json({ error: 'send an object' }, 400)
+  const { token = '', user = '' } = input
   if (typeof token !== 'string' || typeof user !== 'string') return json({ error: 'token and user must be strings' }, 400)
   return json(db.explain(token === '' ? undefined : token, { user: user === '' ? undefined : user }))
 }

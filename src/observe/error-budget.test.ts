@@ -197,13 +197,13 @@ describe('an error budget', () => {
 
 /** Other test files of this process may have listeners, too. Each listener asks an event for its database once. */
 function listeners(): number {
-  let asked = 0
+  let calls = 0
   channel('tidemark:canary').publish({
     get db() {
-      return `nobody's ${++asked}`
+      return `nobody's ${++calls}`
     },
   })
-  return asked
+  return calls
 }
 
 test('one that cannot be is not left listening', () => {

@@ -202,7 +202,7 @@ export async function openBackend(options: BackendOptions): Promise<Backend> {
     failures,
     shortWay: context.shortWay,
     connect: (login, signal) => connect(context, login, signal),
-    secretOf: (query, user) => secrets.ask(query, user),
+    secretOf: (query, user) => secrets.lookUp(query, user),
     replaceServers: urls => servers.replace(specsOf(urls)),
     switchReplicas: isOn => database.switchReplicas(isOn),
     warn,

@@ -42,12 +42,12 @@ export class RawNodes {
 
   /** The name of the primary: the node that takes writes. Rejects if there is none. */
   async primary(): Promise<string> {
-    const asked = this.names.map(async node => {
+    const attempts = this.names.map(async node => {
       const [row] = await this.query<{ replica: unknown }>(node, this.engine.isReplicaSql)
       if (row!.replica) throw new Error(`${node} is a replica`)
       return node
     })
-    return Promise.any(asked).catch((error: AggregateError) => {
+    return Promise.any(attempts).catch((error: AggregateError) => {
       const said = error.errors.map(each => (each instanceof Error ? each.message : String(each)))
       throw new Error(`there is no primary: ${said.join('; ')}`, { cause: error })
     })

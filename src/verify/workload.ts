@@ -106,8 +106,8 @@ export class User {
    */
   async #compare(node: string): Promise<void> {
     const { raw, scratch, recorder, isPrimary } = this.#context
-    const asked = node === SESSION_CACHE ? raw.names.find(isPrimary) : node
-    const tookMs = asked === undefined ? undefined : await raw.time(asked, scratch.read, [this.#key])
+    const target = node === SESSION_CACHE ? raw.names.find(isPrimary) : node
+    const tookMs = target === undefined ? undefined : await raw.time(target, scratch.read, [this.#key])
     if (tookMs !== undefined && this.#isWarm) recorder.of(this.#path.name).rawMs.push(tookMs)
   }
 

@@ -135,7 +135,7 @@ describe('the page', () => {
     expect(await scoreOf('tidemark')).toMatchObject({ reads: 1, ownReads: 0, violations: 0 })
   })
 
-  test('numbers arrive without being asked for', async () => {
+  test('numbers arrive without being requested', async () => {
     await settings({ policy: 'primary', reset: '1' })
     const leaving = new AbortController()
     const events = await fetch(`${url}/events`, { signal: leaving.signal })

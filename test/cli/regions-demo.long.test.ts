@@ -68,7 +68,7 @@ describe.skipIf(chromiumMissing !== undefined)(`the page in Chromium${title}`, {
   let url: string
   let page: Page
   let wrong: string[]
-  let asked: Set<string>
+  let origins: Set<string>
 
   beforeAll(async () => {
     browser = await launch()
@@ -86,10 +86,10 @@ describe.skipIf(chromiumMissing !== undefined)(`the page in Chromium${title}`, {
   async function open(options: BrowserContextOptions = {}): Promise<void> {
     page = await (await browser.newContext(options)).newPage()
     wrong = []
-    asked = new Set()
+    origins = new Set()
     page.on('console', message => message.type() === 'error' && wrong.push(message.text()))
     page.on('pageerror', error => wrong.push(String(error)))
-    page.on('request', request => asked.add(new URL(request.url()).origin))
+    page.on('request', request => origins.add(new URL(request.url()).origin))
     await page.goto(url)
     await page.getByLabel('She posts and travels by herself').uncheck()
   }
@@ -114,7 +114,7 @@ describe.skipIf(chromiumMissing !== undefined)(`the page in Chromium${title}`, {
     await page.keyboard.press('Tab')
     await page.keyboard.press('Enter')
     for (const region of ['eu', 'us', 'ap']) await feed(region).filter({ hasText: 'Two seals' }).waitFor()
-    expect([...asked]).toEqual([url])
+    expect([...origins]).toEqual([url])
     expect(wrong).toEqual([])
   })
 

@@ -2,7 +2,7 @@
 import pg from 'pg'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import type { StatusReport } from '../../src/cli/status/observer.js'
-import { askRegion } from '../../src/engines/postgres/admin/region-facts.js'
+import { queryRegion } from '../../src/engines/postgres/admin/region-facts.js'
 import { regionProblems } from '../../src/engines/postgres/admin/region-problems.js'
 import { CREATE_REGION_TABLE } from '../../src/engines/postgres/regions/region-table.js'
 import { type Regions, startRegions } from '../../src/testing/index.js'
@@ -104,7 +104,7 @@ test('tables that users may edit in three regions need a rule which version wins
   const client = new pg.Client({ connectionString: regions.cluster('eu').url('primary') })
   onTestFinished(() => client.end())
   await client.connect()
-  const facts = (await askRegion(client, 180_000, false))!
+  const facts = (await queryRegion(client, 180_000, false))!
   expect(facts.withoutRule).toBe('photos')
   const found = (others: number) => regionProblems(facts, others, [], 'app').map(problem => problem.found)
   expect(found(1)).toEqual([])
@@ -112,7 +112,7 @@ test('tables that users may edit in three regions need a rule which version wins
   await client.query('CREATE FUNCTION newest() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RETURN NEW; END $$')
   await client.query('CREATE TRIGGER newest BEFORE UPDATE ON photos FOR EACH ROW EXECUTE FUNCTION newest()')
   await client.query('ALTER TABLE photos ENABLE ALWAYS TRIGGER newest')
-  expect((await askRegion(client, 180_000, false))!.withoutRule).toBeNull()
+  expect((await queryRegion(client, 180_000, false))!.withoutRule).toBeNull()
   await client.query('DROP TRIGGER newest ON photos')
 })
 

@@ -21,7 +21,7 @@ describe.skipIf(chromiumMissing !== undefined)(`in Chromium${title}`, () => {
   let served: Served
   let page: Page
   let wrong: string[]
-  let asked: Set<string>
+  let origins: Set<string>
 
   beforeAll(async () => {
     ;[browser, cli, cluster] = await Promise.all([launch(), CompiledCli.compile(), startCluster({ replicas: 2 })])
@@ -51,12 +51,12 @@ describe.skipIf(chromiumMissing !== undefined)(`in Chromium${title}`, () => {
     const context = await browser.newContext({ viewport: { width: 1280, height: 900 }, ...options })
     page = await context.newPage()
     wrong = []
-    asked = new Set()
+    origins = new Set()
     page.on('console', message => {
       if (message.type() === 'error' || message.type() === 'warning') wrong.push(message.text())
     })
     page.on('pageerror', error => wrong.push(String(error)))
-    page.on('request', request => asked.add(new URL(request.url()).origin))
+    page.on('request', request => origins.add(new URL(request.url()).origin))
     await page.goto(served.url)
     await page.locator('#connection[data-state=live]').waitFor()
     await page.locator('.node').first().waitFor()
@@ -70,7 +70,7 @@ describe.skipIf(chromiumMissing !== undefined)(`in Chromium${title}`, () => {
     expect(await page.locator('#topology path').count()).toBe(2)
     expect(await page.locator('#staleness canvas').count()).toBe(1)
     expect(await text('#numbers')).toMatch(/violations\s*not tested/i)
-    expect([...asked]).toEqual([new URL(served.url).origin])
+    expect([...origins]).toEqual([new URL(served.url).origin])
     expect(wrong).toEqual([])
   })
 

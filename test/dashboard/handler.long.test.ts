@@ -104,9 +104,9 @@ describe('what it serves', () => {
 
   test('nor does any name lead to another site', async () => {
     for (const name of ['https:example.org', 'http:example.org', '//example.org', 'javascript:alert(1)']) {
-      const asked = new URL(`./${name}`, served.url)
-      const { headers } = await get(asked.href)
-      expect(new URL(headers.get('location')!, asked).host).toBe(asked.host)
+      const requested = new URL(`./${name}`, served.url)
+      const { headers } = await get(requested.href)
+      expect(new URL(headers.get('location')!, requested).host).toBe(requested.host)
     }
   })
 
@@ -148,7 +148,7 @@ describe('the stream', () => {
     await open[1]!.body!.cancel()
   })
 
-  test('who only asks for its head, or has gone already, takes no place', async () => {
+  test('a HEAD request, or a client that has already left, takes no slot', async () => {
     const page = dashboard(db, { maxClients: 1 })
     const events = (init?: RequestInit) => page(new Request('http://app/events', init))
     await events({ method: 'HEAD' })
@@ -193,7 +193,7 @@ describe('where a read would go', () => {
     expect((await said({ user: 'ada' })).answer).toBe('primary would serve it.')
   })
 
-  test('asking changes nothing', async () => {
+  test('a request changes nothing', async () => {
     const before = db.stats()
     await explain({ token: 'made up', user: 'ada' })
     expect({ ...db.stats(), warnings: 0 }).toEqual({ ...before, warnings: 0 })
@@ -215,19 +215,19 @@ describe('where a read would go', () => {
   test('a body that is too long is refused before it is read to its end', async () => {
     const page = dashboard(db)
     onTestFinished(() => page.close())
-    const ask = (body: ReadableStream | string) => {
+    const post = (body: ReadableStream | string) => {
       const init = { method: 'POST', headers: { 'content-type': 'application/json' }, body, duplex: 'half' as const }
       return page(new Request('http://localhost/explain', init))
     }
     let chunks = 0
     const body = new ReadableStream({ pull: sink => (chunks++ < 1_000 ? sink.enqueue(new Uint8Array(10_000)) : sink.close()) })
-    expect((await ask(body)).status).toBe(413)
+    expect((await post(body)).status).toBe(413)
     expect(chunks).toBeLessThan(10)
-    expect((await ask('{}'.padEnd(16_384))).status).toBe(200)
-    expect((await ask('{}'.padEnd(16_385))).status).toBe(413)
+    expect((await post('{}'.padEnd(16_384))).status).toBe(200)
+    expect((await post('{}'.padEnd(16_385))).status).toBe(413)
   })
 
-  test("another site's form cannot ask", async () => {
+  test("another site's form is refused", async () => {
     expect((await explain('{"token":"x"}', { 'content-type': 'text/plain' })).status).toBe(415)
   })
 })

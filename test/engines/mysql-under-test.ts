@@ -81,7 +81,7 @@ async function start(flavor: MysqlFlavor): Promise<ContractCluster<Lease, MysqlN
     },
     // Short, since the server does not notice that its client has gone.
     async hang({ wire }) {
-      for (;;) await wire.ask('SELECT SLEEP(0.2)')
+      for (;;) await wire.query('SELECT SLEEP(0.2)')
     },
     restart: node => cluster.restart(node),
     async rebuild(node, meanwhile) {

@@ -94,7 +94,7 @@ function testSickReplicas(start: () => Promise<Cluster>, pool: Open, proxy?: Ope
     return { service, balanced: [Object.assign(new URL(cluster.url(SICK)), { port: service.port }).href] }
   }
 
-  test.each(ways)('%s: the primary serves for a stuck replica, unless a hint asks for a replica', async (_, open) => {
+  test.each(ways)('%s: the primary serves for a stuck replica, unless a hint requests a replica', async (_, open) => {
     const { visit } = await open({ nodes: cluster.urls.slice(0, 2) })
     await untilOn(SICK, visit)
     await breakReplication()

@@ -84,13 +84,13 @@ describeEachFlavor('waking', flavor => {
     await isIdle(db)
     // A server's last poll may still be under way. Waking now would keep its connection, which needs no new check.
     for (const node of cluster().nodes) await expect.poll(() => cluster().query(node, OTHER_CLIENTS)).toEqual([])
-    const ask = vi.spyOn(Wire.prototype, 'ask')
-    onTestFinished(() => ask.mockRestore())
+    const query = vi.spyOn(Wire.prototype, 'query')
+    onTestFinished(() => query.mockRestore())
 
     await db.wake()
-    const checked = ask.mock.contexts.filter((_, index) => ask.mock.calls[index]?.[0].startsWith(`${CHECK};`))
+    const checked = query.mock.contexts.filter((_, index) => query.mock.calls[index]?.[0].startsWith(`${CHECK};`))
     expect(checked).toHaveLength(2)
-    expect(ask.mock.contexts.filter(wire => checked.includes(wire))).toHaveLength(2)
+    expect(query.mock.contexts.filter(wire => checked.includes(wire))).toHaveLength(2)
     expect(db.status().map(({ usable, role }) => usable && role)).toEqual(['primary', 'replica'])
   })
 
@@ -101,9 +101,9 @@ describeEachFlavor('waking', flavor => {
     batch.isOn = true
 
     for (let round = 0; round < 2; round++) {
-      const ask = await batch.prefetch(sql => wire.ask(sql))
-      expect(await ask(CHECK)).toMatchObject([{ life: expect.any(String) }])
-      await ask(GROUP)
+      const query = await batch.prefetch(sql => wire.query(sql))
+      expect(await query(CHECK)).toMatchObject([{ life: expect.any(String) }])
+      await query(GROUP)
     }
   })
 })

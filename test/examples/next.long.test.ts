@@ -120,8 +120,8 @@ class Site {
 
   /** The reads of both processes so far, and those that the primary has served. */
   async reads(): Promise<{ readonly total: number; readonly onPrimary: number }> {
-    const ask = async (origin: string) => (await (await fetch(`${origin}/api/stats`)).json()) as Stats['reads']
-    const [a, b] = await Promise.all(this.#origins.map(ask))
+    const fetchReads = async (origin: string) => (await (await fetch(`${origin}/api/stats`)).json()) as Stats['reads']
+    const [a, b] = await Promise.all(this.#origins.map(fetchReads))
     return { total: a!.total + b!.total, onPrimary: (a!.byRung.primary ?? 0) + (b!.byRung.primary ?? 0) }
   }
 

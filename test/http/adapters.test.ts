@@ -75,7 +75,7 @@ describe('an error from `user` goes where errors go', () => {
   })
 })
 
-describe('a `user` that returns the user object gets an error that asks for the ID', () => {
+describe('a `user` that returns the user object gets an error that advises returning the ID', () => {
   const options = { user: () => ({ id: 7 }) as never }
   const EXPLANATION = /user must .* the id of the authenticated user/i
   const bodyOf = async (server: Server) => (await send(await listen(server), 'GET', '/')).body

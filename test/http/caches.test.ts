@@ -98,7 +98,7 @@ test('headers that only a CDN obeys say no, too', async () => {
 
 describe('a client with an API key and without a token', () => {
   const PUBLIC = { 'Cache-Control': 'public, max-age=60' }
-  const ask = (what: string, says: object, method = 'GET', headers = {}) =>
+  const request = (what: string, says: object, method = 'GET', headers = {}) =>
     send(origin, method, `/api/${what}?says=${encodeURIComponent(JSON.stringify(says))}`, { 'x-shop-key': 'k', ...headers })
 
   test.each<Record<string, string>>([
@@ -110,7 +110,7 @@ describe('a client with an API key and without a token', () => {
     { 'X-Accel-Expires': '60' },
   ])('leaves a response with %j to shared caches', async says => {
     for (const method of ['GET', 'POST']) {
-      const answer = await ask('ask', says, method)
+      const answer = await request('ask', says, method)
       expect(answer.tokenCookies, method).toEqual([])
       expect(Object.keys(says).flatMap(answer.all)).toEqual(Object.values(says))
     }
@@ -125,25 +125,25 @@ describe('a client with an API key and without a token', () => {
     { 'Cache-Control': 'private, max-age=60' },
     { Expires: '0' },
   ])('gets a token with %j', async says => {
-    expect((await ask('ask', says)).tokenCookies).toHaveLength(1)
+    expect((await request('ask', says)).tokenCookies).toHaveLength(1)
   })
 
   test('gets a token with max-age and Authorization, which no shared cache may store', async () => {
-    const answer = await ask('ask', { 'Cache-Control': 'max-age=60' }, 'GET', { authorization: 'Bearer a' })
+    const answer = await request('ask', { 'Cache-Control': 'max-age=60' }, 'GET', { authorization: 'Bearer a' })
     expect(answer.tokenCookies).toHaveLength(1)
   })
 
   test.each(['write', 'doubt', 'maybe'])('gets a token on a public page that may have written: %s', async what => {
-    const answer = await ask(what, PUBLIC)
+    const answer = await request(what, PUBLIC)
     expect(answer.tokenCookies).toHaveLength(1)
     expect(answer.all('cache-control')).toEqual(['private, max-age=60'])
   })
 
   test('keeps its two tokens on a public page, unless that page has reported their loss', async () => {
     const jar = new Jar()
-    for (const answer of [await ask('write', {}), await ask('write', {})]) jar.take(answer)
-    expect((await ask('read', PUBLIC, 'GET', jar.headers)).tokenCookies).toEqual([])
-    jar.take(await ask('lose', PUBLIC, 'GET', jar.headers))
+    for (const answer of [await request('write', {}), await request('write', {})]) jar.take(answer)
+    expect((await request('read', PUBLIC, 'GET', jar.headers)).tokenCookies).toEqual([])
+    jar.take(await request('lose', PUBLIC, 'GET', jar.headers))
     expect(db.session(jar.tokens).history.writes).toEqual(Position.at('7/2', 1n))
   })
 })

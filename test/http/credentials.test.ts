@@ -37,6 +37,6 @@ test("neither the tokens' own header nor HTTP/2's host is a credential", () => {
   expect(counts({ get: name => (name === ':authority' ? 'a' : null), keys: () => [':authority'] })).toBe(false)
 })
 
-test('headers that cannot list their names are asked for the usual ones', () => {
+test('headers that cannot list their names are checked for the usual ones', () => {
   expect(counts({ get: name => header('X-API-Key').get(name) })).toBe(true)
 })

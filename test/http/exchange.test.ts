@@ -46,7 +46,7 @@ describe('which way the answer goes', () => {
     ['cookie', { 'tidemark-token': '' }, 200, { setsCookie: true, setsHeader: false }],
     ['header', {}, 200, { setsCookie: false, setsHeader: true }],
     ['both', {}, 200, { setsCookie: true, setsHeader: true }],
-  ] as const)('%s, asked with %j, status %i', (carrier, headers, status, expected) => {
+  ] as const)('%s, requested with %j, status %i', (carrier, headers, status, expected) => {
     const response = begin({ carrier }).answer(headers, write, status)
 
     expect(response.getSetCookie().length > 0).toBe(expected.setsCookie)

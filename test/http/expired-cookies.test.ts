@@ -220,7 +220,7 @@ describe('with regions', () => {
     }
   })
 
-  test('an expired write in another region is not missed silently, and that region is asked only once', async () => {
+  test('an expired write in another region is not missed silently, and that region is queried only once', async () => {
     const world = await twoRegions()
     const { eu, us, pass, replication } = world
     const browser = browserIn(world)

@@ -66,7 +66,7 @@ function memoryStorage(): TokenStorage & { readonly entries: Map<string, string>
 }
 
 describe('withConsistency', () => {
-  test('asks for the header, and the next request has the write', async () => {
+  test('requests the header, and the next request has the write', async () => {
     const { origin, seen } = await begin()
     const consistent = withConsistency(fetch, { origins: [origin] })
     const first = await consistent(`${origin}/write`, { method: 'POST', headers: { 'x-own': 'mine' } })

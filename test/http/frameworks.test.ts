@@ -68,8 +68,8 @@ describe.each(APPS)('%s', (name, start) => {
     expect(answer.all('location')).toEqual(['/session'])
     tokenIn(answer)
     // Who asked by header gets the cookie too: fetch follows a redirect without showing its headers.
-    const asked = await send(origin, 'POST', '/redirect', { 'tidemark-token': '' })
-    expect(asked.all('tidemark-token')).toEqual([tokenIn(asked)])
+    const redirected = await send(origin, 'POST', '/redirect', { 'tidemark-token': '' })
+    expect(redirected.all('tidemark-token')).toEqual([tokenIn(redirected)])
   })
 
   test('an error after a write carries the token', async () => {

@@ -62,7 +62,7 @@ describe('the token of a response that may still write', () => {
     expect(warnings).toEqual([])
   })
 
-  test('after its time, the primary is asked once more, and then the token is an ordinary one', async () => {
+  test('after its time, the primary is queried once more, and then the token is an ordinary one', async () => {
     const db = new TestDatabase()
     const written = await db.session().run(() => db.write())
     const last = visit(db, db.codec.encode({ ...EMPTY_HISTORY, lateUntil: Date.now() - 1 }))

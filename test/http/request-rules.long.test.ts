@@ -216,7 +216,7 @@ test.skipIf(chromiumMissing)(
   },
 )
 
-test("a POST's reads run on the primary beside a current replica, unless they ask for replicas", async () => {
+test("a POST's reads run on the primary beside a current replica, unless they request replicas", async () => {
   const { db } = await lagging()
   await cluster.resume('replica-1')
   const READ = 'select id from rule_notes where id = 0'
@@ -234,9 +234,9 @@ test("a POST's reads run on the primary beside a current replica, unless they as
   await expect(session.query('select 1 / 0')).rejects.toMatchObject({ code: '22012' })
 })
 
-test('a request asks the token store only for a read that a replica could serve, and once', async () => {
+test('a request queries the token store only for a read that a replica could serve, and once', async () => {
   const store = memoryTokenStore()
-  const asked = vi.spyOn(store, 'get')
+  const lookup = vi.spyOn(store, 'get')
   const { db } = await lagging({ store })
   const open = method => tokenExchange(db)(new Headers(), { method, user: 'ann' }).session
   const READ = `select id from rule_notes where id = ${++notes}`
@@ -246,9 +246,9 @@ test('a request asks the token store only for a read that a replica could serve,
   await post.query(READ)
   await post.transaction(tx => tx.query(READ), { readOnly: true })
   await open('GET').query(READ, [], { on: 'primary' })
-  expect(asked).not.toHaveBeenCalled()
+  expect(lookup).not.toHaveBeenCalled()
   for (const session of [fork, get, get]) expect((await session.query(READ)).rowCount).toBe(1)
-  expect(asked).toHaveBeenCalledOnce()
+  expect(lookup).toHaveBeenCalledOnce()
 })
 
 test('a full pool sends no request to an old replica', async () => {

@@ -118,10 +118,10 @@ describeEachFlavor('commit wait', flavor => {
   test('db.status() and tidemark status name the connection that keeps a replica out', async () => {
     const other = await createConnection(kit.cluster.url('primary'))
     onTestFinished(() => other.end())
-    const ask = async (sql: string) => (await other.query(sql))[0] as never
-    await showText(ask, undefined, 'tidemark cw 200 /')
-    await takeSlot(ask)
-    await ask('SET SESSION wait_timeout = DEFAULT')
+    const query = async (sql: string) => (await other.query(sql))[0] as never
+    await showText(query, undefined, 'tidemark cw 200 /')
+    await takeSlot(query)
+    await query('SET SESSION wait_timeout = DEFAULT')
     const db = await open()
     await expect
       .poll(() => statusFindings(kit.cluster.urls, [db]), { timeout: 30_000 })

@@ -7,7 +7,7 @@ import { isServerError } from '../../src/engines/mysql/driver/driver-errors.js'
 import { Wire } from '../../src/engines/mysql/driver/wire.js'
 import type { Tidemark, TidemarkConfig } from '../../src/engines/mysql/index.js'
 import { CHECK } from '../../src/engines/mysql/server/internal-queries.js'
-import { adopt, askSettings } from '../../src/engines/mysql/server/session-settings.js'
+import { adopt, querySettings } from '../../src/engines/mysql/server/session-settings.js'
 import { HARMLESS, ONLY_ON } from '../../src/engines/mysql/statement/builtins.js'
 import { primary, replica, wait } from '../../src/index.js'
 import type { Cluster } from '../../src/testing/index.js'
@@ -79,7 +79,7 @@ export function describeConnectionState(flavor: MysqlFlavor, clusterOf: () => Cl
   }
 
   describe('init_connect is left to the server', () => {
-    test('control: without one, a reset keeps the connection and what the driver has asked for', async () => {
+    test('control: without one, a reset keeps the connection and what the driver has requested', async () => {
       const { db } = await open(clusterOf(), { ...ALONE, pool: { connectionLimit: 1, charset: 'latin1_bin' } }, 'modest')
       const state = "SELECT CONCAT_WS(' ', CONNECTION_ID(), @@collation_connection, @@sql_mode)"
       const before = await inCheckout(db, state)
@@ -312,9 +312,9 @@ export function describeConnectionState(flavor: MysqlFlavor, clusterOf: () => Cl
     test('also if SYSTEM means another zone there', async () => {
       const wire = new Wire(mysql, { uri: clusterOf().url(REPLICA) })
       onTestFinished(() => wire.cut())
-      const ask = (sql: string) => wire.ask(sql)
-      const own = await askSettings(ask, (await ask(CHECK))[0]!)
-      const adopted = (offsets: string) => adopt(ask, own, { ...own, offsets }, isServerError)
+      const query = (sql: string) => wire.query(sql)
+      const own = await querySettings(query, (await query(CHECK))[0]!)
+      const adopted = (offsets: string) => adopt(query, own, { ...own, offsets }, isServerError)
       expect(await adopted('-570,-570,-570,-570,-570')).toMatchObject({ time_zone: '-09:30' })
       expect(await adopted('1,2,1,1,2')).toContain('default_time_zone')
     })

@@ -33,9 +33,9 @@ const promtoolMissing = (() => {
 test.each([RULES, GRAFANA])('%s uses only exported metrics, and their labels', path => {
   // Annotations and titles are for people.
   const text = read(path).replace(/^\s*(?:summary|runbook|#).*$/gm, '')
-  const asked = [...text.matchAll(/\b(tidemark_\w+)(?:\{([^}]*)\})?/g)]
-  expect(asked.length).toBeGreaterThan(15)
-  for (const [, name, selector = ''] of asked) {
+  const referenced = [...text.matchAll(/\b(tidemark_\w+)(?:\{([^}]*)\})?/g)]
+  expect(referenced.length).toBeGreaterThan(15)
+  for (const [, name, selector = ''] of referenced) {
     expect([...exported.keys()]).toContain(name)
     for (const [, label] of selector.matchAll(/(\w+)\s*(?:=~|!=|!~|=)/g)) expect(exported.get(name!)).toContain(label)
   }

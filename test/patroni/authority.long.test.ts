@@ -3,7 +3,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { type Tidemark, tidemark } from '../../src/engines/postgres/index.js'
 import { portOf, SECRET, until, withPort } from '../support/database.js'
 import { type HaProxy, haproxyMissing, startHaProxy } from '../support/haproxy.js'
-import { ask, type NodeName, type PatroniCluster, patroniMissing, startPatroni } from '../support/patroni.js'
+import { type NodeName, type PatroniCluster, patroniMissing, runQuery, startPatroni } from '../support/patroni.js'
 import { Application, TABLE } from './application.js'
 
 const missing = patroniMissing ?? haproxyMissing
@@ -26,7 +26,7 @@ describe.skipIf(missing !== undefined)(`with Patroni and HAProxy${missing === un
 
   beforeAll(async () => {
     patroni = await startPatroni()
-    await ask(patroni.url(await patroni.leader()), TABLE)
+    await runQuery(patroni.url(await patroni.leader()), TABLE)
     const backends = patroni.nodes.map(node => ({ postgres: portOf(patroni.url(node)), api: portOf(patroni.apiUrl(node)) }))
     haproxy = await startHaProxy(backends)
     const authorities = {
@@ -114,12 +114,12 @@ describe.skipIf(missing !== undefined)(`with Patroni and HAProxy${missing === un
     await patroni.abandon(stray)
     await patroni.abandon(other)
     const upstream = `host=127.0.0.1 port=${portOf(patroni.url(stray))} user=postgres`
-    await ask(patroni.url(other), `ALTER SYSTEM SET primary_conninfo = '${upstream}'`)
-    await ask(patroni.url(other), "ALTER SYSTEM SET primary_slot_name = ''")
-    await ask(patroni.url(other), 'SELECT pg_reload_conf()')
+    await runQuery(patroni.url(other), `ALTER SYSTEM SET primary_conninfo = '${upstream}'`)
+    await runQuery(patroni.url(other), "ALTER SYSTEM SET primary_slot_name = ''")
+    await runQuery(patroni.url(other), 'SELECT pg_reload_conf()')
     const streams = "SELECT 1 FROM pg_stat_replication WHERE state = 'streaming'"
-    await until(async () => (await ask(patroni.url(stray), streams)).length === 1, `${other} follows ${stray}`, FAILOVER_MS)
-    await ask(patroni.url(stray), 'SELECT pg_promote()')
+    await until(async () => (await runQuery(patroni.url(stray), streams)).length === 1, `${other} follows ${stray}`, FAILOVER_MS)
+    await runQuery(patroni.url(stray), 'SELECT pg_promote()')
     const timelineOf = (db: Tidemark, node: NodeName) => db.status().find(status => status.node === nameOf(node))!.timeline
     const isFollowed = ({ db }: Follower) =>
       timelineOf(db, stray)! > timelineOf(db, leader)! && timelineOf(db, other) === timelineOf(db, stray)

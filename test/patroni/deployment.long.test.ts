@@ -12,7 +12,7 @@ import { createWorkspace, type Workspace } from '../../src/testing/workspace.js'
 import { CompiledCli } from '../cli/compiled-cli.js'
 import { portOf, SECRET, until, withPort } from '../support/database.js'
 import { type HaProxy, haproxyMissing, runHaProxy } from '../support/haproxy.js'
-import { ask, type NodeName, type PatroniCluster, patroniMissing, startPatroni } from '../support/patroni.js'
+import { type NodeName, type PatroniCluster, patroniMissing, runQuery, startPatroni } from '../support/patroni.js'
 import { Application, TABLE } from './application.js'
 import { ORDERS, ProxyClients } from './proxy-clients.js'
 
@@ -80,7 +80,7 @@ describe.skipIf(missing !== undefined)(
       // No leader dies here. A short lease would only let a busy machine cause a failover.
       patroni = await startPatroni({ members: FOUNDERS, lagMs: LAG_MS, times: { ttl: 120, loop_wait: 1, retry_timeout: 50 } })
       leader = await patroni.leader()
-      await ask(patroni.url(leader), `${TABLE}; ${ORDERS}`)
+      await runQuery(patroni.url(leader), `${TABLE}; ${ORDERS}`)
       const authority = (await patroni.members()).map(member => member.api_url)
       list(FOUNDERS)
       const options = { TIDEMARK_PROXY_LISTEN: '0', TIDEMARK_PROXY_HTTP: '0', TIDEMARK_PROXY_AUTHORITY: authority.join() }
@@ -173,7 +173,7 @@ describe.skipIf(missing !== undefined)(
       await Promise.all([clients.stop(), application.stop()])
       const notes = [...application.acknowledged, ...application.withoutPosition].map(({ note }) => note)
       for (const [table, rows] of Object.entries({ notes, orders: clients.rounds })) {
-        const lost = await ask(patroni.url(leader), `SELECT unnest($1::int[]) EXCEPT SELECT id FROM ${table}`, [
+        const lost = await runQuery(patroni.url(leader), `SELECT unnest($1::int[]) EXCEPT SELECT id FROM ${table}`, [
           rows.map(({ id }) => id),
         ])
         expect(lost).toEqual([])

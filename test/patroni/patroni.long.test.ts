@@ -4,7 +4,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { type Tidemark, type TidemarkConfig, tidemark } from '../../src/engines/postgres/index.js'
 import { portOf, SECRET, until } from '../support/database.js'
 import { ORDERS, PATIENT_MS, PacedOrders } from '../support/paced-orders.js'
-import { ask, type NodeName, type PatroniCluster, patroniMissing, startPatroni } from '../support/patroni.js'
+import { type NodeName, type PatroniCluster, patroniMissing, runQuery, startPatroni } from '../support/patroni.js'
 import { type Acknowledged, Application, read, readAll, TABLE } from './application.js'
 
 if (patroniMissing !== undefined) console.warn(`test/patroni/patroni.long.test.ts: ${patroniMissing}`)
@@ -23,7 +23,7 @@ describe.skipIf(patroniMissing !== undefined)(`with Patroni${patroniMissing === 
 
   beforeAll(async () => {
     patroni = await startPatroni()
-    await ask(patroni.url(await patroni.leader()), `${TABLE}; ${ORDERS}`)
+    await runQuery(patroni.url(await patroni.leader()), `${TABLE}; ${ORDERS}`)
     // Not made anew for as long as the tests run.
     db = await open()
     subscribe('tidemark:possibly-lost', listener)
@@ -62,9 +62,9 @@ describe.skipIf(patroniMissing !== undefined)(`with Patroni${patroniMissing === 
   /** Everything written so far has been replayed by both standbys; resolves to how many writes that are. */
   async function replicated(leader: NodeName): Promise<number> {
     const count = application.acknowledged.length
-    const [here] = await ask<{ lsn: string }>(patroni.url(leader), 'SELECT pg_current_wal_insert_lsn()::text AS lsn')
+    const [here] = await runQuery<{ lsn: string }>(patroni.url(leader), 'SELECT pg_current_wal_insert_lsn()::text AS lsn')
     const sql = 'SELECT count(*)::int AS n FROM pg_stat_replication WHERE replay_lsn >= $1::pg_lsn'
-    const arrived = async () => (await ask<{ n: number }>(patroni.url(leader), sql, [here!.lsn]))[0]!.n === 2
+    const arrived = async () => (await runQuery<{ n: number }>(patroni.url(leader), sql, [here!.lsn]))[0]!.n === 2
     await until(arrived, 'the standbys have caught up', FAILOVER_MS)
     return count
   }
@@ -112,7 +112,7 @@ describe.skipIf(patroniMissing !== undefined)(`with Patroni${patroniMissing === 
     expect(application.acknowledged.at(-1)!.note.port).toBe(portOf(patroni.url(candidate)))
     printGap('switchover', from)
     await orders.goesOn()
-    await orders.expectOnlyInFlightFailures(sql => ask(patroni.url(candidate), sql))
+    await orders.expectOnlyInFlightFailures(sql => runQuery(patroni.url(candidate), sql))
 
     // Control: it is another history that the tokens of before are read in.
     const before = application.acknowledged.filter(({ note }) => note.timeline === timeline)
@@ -164,15 +164,15 @@ describe.skipIf(patroniMissing !== undefined)(`with Patroni${patroniMissing === 
     await application.goesOn()
     expect(primary()!.node).toBe(current.node)
     // Control: this server accepted writes at that time, but got none.
-    await ask(patroni.url(old), 'INSERT INTO notes VALUES (-1)')
-    expect(await ask(patroni.url(old), 'SELECT count(*)::int AS n FROM notes WHERE id > $1', [lastId])).toEqual([{ n: 0 }])
+    await runQuery(patroni.url(old), 'INSERT INTO notes VALUES (-1)')
+    expect(await runQuery(patroni.url(old), 'SELECT count(*)::int AS n FROM notes WHERE id > $1', [lastId])).toEqual([{ n: 0 }])
     await patroni.killPostgres(old)
 
     patroni.start(old)
     await until(() => isStandbyOf(old, primary()!.timeline!), `${old} has rejoined as a standby`, FAILOVER_MS)
     await isReadFrom(old, before[0]!)
     await isReadFrom(old, application.acknowledged.at(-1)!)
-    expect(await ask(patroni.url(old), 'SELECT id FROM notes WHERE id = -1')).toEqual([])
+    expect(await runQuery(patroni.url(old), 'SELECT id FROM notes WHERE id = -1')).toEqual([])
     expectOrder()
   })
 })

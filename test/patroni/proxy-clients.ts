@@ -52,14 +52,14 @@ export class ProxyClients {
   async #run(host: number): Promise<void> {
     for (; this.#isRunning; await pause(PAUSE_MS)) {
       const id = ++this.#lastId
-      const written = await this.#ask<{ port: number }>(host, SAVE, id)
+      const written = await this.#query<{ port: number }>(host, SAVE, id)
       if (written === undefined) continue
-      const read = await this.#ask<Round['read']>((host + 1) % HOSTS, FIND, id)
+      const read = await this.#query<Round['read']>((host + 1) % HOSTS, FIND, id)
       this.rounds.push({ id, host, writtenOn: written.port, read })
     }
   }
 
-  #ask<R>(host: number, text: string, id: number): Promise<R | undefined> {
+  #query<R>(host: number, text: string, id: number): Promise<R | undefined> {
     this.statements++
     return this.#pools[host]!.query(text, [id]).then(
       ({ rows }) => rows[0],

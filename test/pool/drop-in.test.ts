@@ -32,13 +32,13 @@ afterAll(async () => {
   await cluster?.close()
 })
 
-describe('the stack of an error names who asked', () => {
-  type Ask = (text: string) => Promise<unknown>
-  async function loadPhotos(ask: Ask, text: string) {
-    await ask(text)
+describe('the stack of an error names the caller', () => {
+  type RunQuery = (text: string) => Promise<unknown>
+  async function loadPhotos(query: RunQuery, text: string) {
+    await query(text)
   }
-  const inSession = (work: (session: PostgresSession) => Ask): Ask => work(db.session())
-  test.each<[string, () => Ask]>([
+  const inSession = (work: (session: PostgresSession) => RunQuery): RunQuery => work(db.session())
+  test.each<[string, () => RunQuery]>([
     ['a plain pool', () => text => plain.query(text)],
     ['db.pool', () => text => db.pool.query(text)],
     ["a session's pool", () => inSession(session => text => session.pool.query(text))],
@@ -49,9 +49,9 @@ describe('the stack of an error names who asked', () => {
       () => inSession(session => async text => await withClient(session.pool, client => client.query(text))),
     ],
     ['a transaction', () => inSession(session => async text => await session.transaction(each => each.query(text)))],
-  ])('%s', async (_, asking) => {
+  ])('%s', async (_, makeRunner) => {
     for (const text of ['select nothing from photos', 'insert into photos (nothing) values (1)']) {
-      const error = await loadPhotos(asking(), text).catch((problem: Error) => problem)
+      const error = await loadPhotos(makeRunner(), text).catch((problem: Error) => problem)
       expect(error).toMatchObject({ code: '42703', stack: expect.stringContaining('loadPhotos') })
     }
   })
@@ -60,9 +60,9 @@ describe('the stack of an error names who asked', () => {
 test.each([5, null, undefined, {}, { text: 5 }, { text: null }])(
   'what is no statement gets the driver’s error: %j',
   async input => {
-    const problemOf = async (ask: (input: never) => unknown) => {
+    const problemOf = async (query: (input: never) => unknown) => {
       try {
-        await ask(input as never)
+        await query(input as never)
         return undefined
       } catch (problem) {
         return String(problem)
@@ -153,7 +153,7 @@ describe('Tidemark.open: a pool at once', () => {
     }
   })
 
-  test('statements wait until the nodes have been asked', async () => {
+  test('statements wait until the nodes have been polled', async () => {
     const own = Tidemark.open({ nodes: [...cluster.urls], secret })
     try {
       const session = own.session()
@@ -172,7 +172,7 @@ describe('Tidemark.open: a pool at once', () => {
     }
   })
 
-  test('while the catalog cannot be read, statements are answered, one line says why, and close() ends the asking', async () => {
+  test('while the catalog cannot be read, statements are answered, one line says why, and close() ends the retries', async () => {
     const locking = await plain.connect()
     await locking.query('begin; lock table pg_catalog.pg_policy in access exclusive mode')
     const warnings: string[] = []
@@ -203,9 +203,9 @@ describe('Tidemark.open: a pool at once', () => {
   test('with one node nothing waits: the connection is under way when the call returns', async () => {
     const own = Tidemark.open({ primary: cluster.urls[0]!, secret })
     try {
-      const asked = own.pool.query('select 1 as one')
+      const pending = own.pool.query('select 1 as one')
       expect(own.pool.totalCount).toBe(1)
-      expect((await asked).rows).toEqual([{ one: 1 }])
+      expect((await pending).rows).toEqual([{ one: 1 }])
     } finally {
       await own.close()
     }
@@ -368,8 +368,8 @@ describe.each(['a plain pool', 'a session'])('in %s', kind => {
 test("with max: 1 and a replica, the first caller's connection is under way when the call returns", async () => {
   const own = await tidemark({ nodes: [...cluster.urls], secret, pool: { max: 1 } })
   onTestFinished(() => own.close())
-  const asked = own.pool.query('select 1')
+  const pending = own.pool.query('select 1')
   const { totalCount } = own.pool
-  await asked
+  await pending
   expect(totalCount).toBe(1)
 })

@@ -15,7 +15,7 @@ beforeAll(async () => {
 
 afterAll(() => cluster.close())
 
-test('a failed connection setup is not the reason of a read that asks for the primary', async () => {
+test('a failed connection setup is not the reason of a read that requests the primary', async () => {
   const onConnect = (client: pg.ClientBase) => client.query('delete from notes where id < 0')
   await using db = await openDatabase(cluster, { pool: { onConnect }, waitForCatalog: true })
   const reasonWith = async (ladder: Ladder) => {

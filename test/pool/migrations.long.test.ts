@@ -5,7 +5,7 @@ import { VirtualClock } from '../../src/core/support/virtual-clock.js'
 import { lastRows } from '../../src/engines/postgres/connections/kept-plan.js'
 import type { Tidemark } from '../../src/engines/postgres/index.js'
 import { addBesideLocks } from '../../src/engines/postgres/statement/beside-locks.js'
-import { type AskCatalog, NameList } from '../../src/engines/postgres/statement/index.js'
+import { NameList, type RunCatalogQuery } from '../../src/engines/postgres/statement/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { openDatabase, openWaiting, until, warm } from '../support/database.js'
 import { knowsTable, withClient } from './setup.js'
@@ -162,10 +162,10 @@ test('a look-up runs into a lock once, and then leaves out all views that it blo
     tries.push([...used])
     await client.query('SELECT pg_get_viewdef(oid) FROM pg_class WHERE relname = ANY($1)', [[...used]])
   }
-  const ask: AskCatalog = text => lastRows(client, text)
+  const query: RunCatalogQuery = text => lastRows(client, text)
   const names = ['of_big', 'unblocked', 'also_big']
   await duringLongMigration(async () => {
-    expect(await addBesideLocks(new NameList(names), add, ask, new VirtualClock())).toMatchObject({ code: '55P03' })
+    expect(await addBesideLocks(new NameList(names), add, query, new VirtualClock())).toMatchObject({ code: '55P03' })
   })
   expect(tries).toEqual([names, ['unblocked']])
 })

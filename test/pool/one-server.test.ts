@@ -81,9 +81,9 @@ describe('the start', () => {
     ['ready', db => db.ready],
     ['wake()', db => db.wake()],
     ['status()', db => until(() => db.status()[0]!.usable, 'the server was asked')],
-  ])('%s needs no statement', async (_, ask) => {
+  ])('%s needs no statement', async (_, run) => {
     const { db } = open()
-    await ask(db)
+    await run(db)
     expect(db.status()).toMatchObject([{ role: 'primary', usable: true }])
   })
 

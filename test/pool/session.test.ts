@@ -29,7 +29,7 @@ test('the rest of a deadline may be a fraction of a millisecond; an invalid time
   }
 })
 
-test('a transaction runs at the isolation that was asked for, or not at all', async () => {
+test('a transaction runs at the requested isolation level, or not at all', async () => {
   const session = db.session()
   const levelOf = (options: object) =>
     session.transaction(async sql => (await sql.query('show transaction_isolation')).rows[0], options)

@@ -94,9 +94,9 @@ export async function withClient<T>(pool: pg.Pool, work: (client: pg.PoolClient)
 }
 
 /** The rows that a callback was given. */
-export function called<R = unknown>(ask: (done: (error: Error, result: pg.QueryResult) => void) => void): Promise<R[]> {
+export function called<R = unknown>(run: (done: (error: Error, result: pg.QueryResult) => void) => void): Promise<R[]> {
   return new Promise((resolve, reject) => {
-    ask((error, result) => (error ? reject(error) : resolve(result.rows as R[])))
+    run((error, result) => (error ? reject(error) : resolve(result.rows as R[])))
   })
 }
 

@@ -19,7 +19,7 @@ afterAll(() => chaos?.remove())
 
 const FAULTS = ['promote', 'killRouter', 'kill', 'halfOpen', 'pause']
 
-test('a short run has every fault that was asked for, and nothing is violated', { timeout: TIMEOUT_MS }, async () => {
+test('a short run has every requested fault, and nothing is violated', { timeout: TIMEOUT_MS }, async () => {
   // They are in the first two rounds of this seed.
   const { code, stdout, stderr } = await chaos.run(['--rounds', '2', '--seed', '142', '--faults', FAULTS.join(), '--json'])
   const verdict = JSON.parse(stdout)

@@ -275,7 +275,7 @@ describe('settings that a client makes for each page', () => {
     return client.value(SHOWN)
   }
 
-  test('are asked for once', async () => {
+  test('are queried once', async () => {
     const client = await connect()
     do {
       sent = []
@@ -283,7 +283,7 @@ describe('settings that a client makes for each page', () => {
     } while (countSent('pg_my_temp_schema') + countSent(SHOWN) > 0)
   })
 
-  test("are asked for once after asyncpg's reset", async () => {
+  test("are queried once after asyncpg's reset", async () => {
     const client = await connect()
     const sentForPage = async () => {
       sent = []
@@ -298,7 +298,7 @@ describe('settings that a client makes for each page', () => {
     ['an expression', ["select set_config('app.tenant', case n when 1 then 'ann' else 'nobody' end, false) from switch"]],
     ['an error', ["set app.tenant = 'ann'; select 1 / n from switch"]],
     ['a transaction', ['begin', "set app.tenant = 'ann'", 'select 1 / n from switch', 'commit']],
-  ])('are asked for again if %s decides them', async (_, texts) => {
+  ])('are queried again if %s decides them', async (_, texts) => {
     await cluster.query('primary', 'create table if not exists switch as select 1 as n; update switch set n = 1')
     const client = await connect()
     await client.value('table switch')

@@ -48,7 +48,7 @@ async function start(args: readonly string[] = [], env: NodeJS.ProcessEnv = {}) 
   await expect.poll(() => output, { timeout: 60_000 }).toMatch(/http:.*\/\n/)
   const url = withPort(cluster.url('primary'), Number(/^Listening on 127\.0\.0\.1:(\d+)$/m.exec(output)![1]))
   const page = /http:.*\//.exec(output)![0]
-  return { child, ended, url, page, output: () => output, ask: (path: string) => fetch(page + path) }
+  return { child, ended, url, page, output: () => output, request: (path: string) => fetch(page + path) }
 }
 
 async function open(url: string) {
@@ -60,7 +60,7 @@ async function open(url: string) {
 
 /** The series of writes and errors that are above 0. */
 async function countsOf(proxy: Awaited<ReturnType<typeof start>>): Promise<Record<string, number>> {
-  const metrics = await (await proxy.ask('metrics')).text()
+  const metrics = await (await proxy.request('metrics')).text()
   const series = metrics.matchAll(/^tidemark_(?:proxy_)?(writes|refusals|failures)_total.*"(\w+)"\} ([1-9]\d*)$/gm)
   return Object.fromEntries([...series].map(([, name, label, count]) => [`${name} ${label}`, Number(count)]))
 }
@@ -124,12 +124,12 @@ test('variables configure it, and its HTTP port reports its health', async () =>
   await client.query('select from pg_class limit 1')
   await expect(open(proxy.url)).rejects.toMatchObject({ code: '53300' })
 
-  const metrics = await (await proxy.ask('metrics')).text()
+  const metrics = await (await proxy.request('metrics')).text()
   expect(metrics).toMatch(/^tidemark_proxy_clients 1$/m)
   expect(metrics).toMatch(/^tidemark_proxy_refusals_total\{code="53300"\} 1$/m)
   expect(metrics).toMatch(/^tidemark_reads_total/m)
-  await expect.poll(async () => (await proxy.ask('health')).status).toBe(200)
-  expect(await (await proxy.ask('')).text()).toContain('<html')
+  await expect.poll(async () => (await proxy.request('health')).status).toBe(200)
+  expect(await (await proxy.request('')).text()).toContain('<html')
   const [rebound] = await once(get(proxy.page, { headers: { host: 'attacker.example' } }), 'response')
   expect(rebound.resume().statusCode).toBe(403)
   const check = connect(portOf(proxy.page), '127.0.0.1')
@@ -173,7 +173,7 @@ test('SIGTERM ends idle clients, takes no new ones, and lets a transaction commi
   await busy.query('insert into notes values (-1)')
   proxy.child.kill('SIGTERM')
   expect(await idle.lost).toMatchObject({ code: '57P01' })
-  expect((await proxy.ask('health')).status).toBe(503)
+  expect((await proxy.request('health')).status).toBe(503)
   await expect(open(proxy.url)).rejects.toMatchObject({ code: '57P03' })
   await busy.query('insert into notes values (-2)')
   await busy.query('commit')
@@ -219,7 +219,7 @@ test('without a primary, the health check fails and clients get an explanation, 
   const proxy = await start()
   const client = await open(proxy.url)
   await cluster.kill('primary')
-  await expect.poll(async () => (await proxy.ask('health')).text()).toBe('no primary\n')
+  await expect.poll(async () => (await proxy.request('health')).text()).toBe('no primary\n')
   const attempts = [open(proxy.url), client.query('select from notes')]
   await Promise.all(attempts.map(each => expect(each).rejects.toMatchObject({ severity: 'FATAL', code: '57P03' })))
   expect(await countsOf(proxy)).toEqual({ 'refusals 57P03': 1, 'failures 57P03': 1 })

@@ -50,7 +50,7 @@ test("the URL keeps the options of the primary's sessions, and drops those of th
   expect(log.join()).not.toContain('do not get these options')
 })
 
-test('where the server asks for no password, the proxy still does', async () => {
+test('where the server requires no password, the proxy still does', async () => {
   const [{ hba_file }] = (await cluster.query('primary', 'show hba_file')) as [{ hba_file: string }]
   writeFileSync(hba_file, `host all trusted 127.0.0.1/32 trust\n${readFileSync(hba_file)}`)
   await cluster.query('primary', 'create role trusted login; select pg_reload_conf()')

@@ -119,7 +119,7 @@ describe('a user logs in', () => {
     ["with the server's SCRAM secret", 'stored'],
     ['with a password, by MD5 at the server', 'old'],
     ['with an MD5 hash', 'hashed'],
-    ['with a password that the server asks for as it is', 'clear'],
+    ['with a password that the server requests in clear text', 'clear'],
     ['whom the server trusts', 'trusted'],
   ])('%s', async (_, user) => {
     expect(await userOf(open({ user }))).toBe(user)

@@ -55,10 +55,10 @@ async function why(client: RawClient): Promise<string | undefined> {
 
 test.each([
   ['takes a lock', '', [query('select pg_advisory_lock(1) from three')]],
-  ['asks about the server', '', [query('select pg_is_in_recovery() from three')]],
+  ["queries the server's role", '', [query('select pg_is_in_recovery() from three')]],
   ['reads a setting of unknown name', '', [query('table computed')]],
   ['draws random numbers after a seed', 'select setseed(0.5)', [query('select random() from three')]],
-  ["asks for its transaction's time", 'begin', [query('select now() from three')]],
+  ["reads its transaction's time", 'begin', [query('select now() from three')]],
   ['is followed by a simple query, and not by Sync', '', [...extended(READ), query(READ)]],
   ['names a portal in a transaction', 'begin', [parse('', READ), bind('p', ''), execute('p'), SYNC]],
   ['leaves a portal unread', 'begin', [parse('', READ), bind('', ''), execute(''), bind('', ''), SYNC]],

@@ -80,7 +80,7 @@ export async function startPatroni(options: PatroniOptions = {}): Promise<Patron
 }
 
 /** Answers to one query on a connection of its own. */
-export async function ask<R extends pg.QueryResultRow>(url: string, text: string, values: unknown[] = []): Promise<R[]> {
+export async function runQuery<R extends pg.QueryResultRow>(url: string, text: string, values: unknown[] = []): Promise<R[]> {
   const client = new pg.Client({ connectionString: url, connectionTimeoutMillis: 5_000 })
   client.on('error', () => {})
   try {
@@ -207,7 +207,7 @@ export class PatroniCluster {
 
   /** From now on the node sends no log to its standbys. */
   async holdReplication(node: NodeName): Promise<void> {
-    const senders = await ask<{ pid: number }>(this.url(node), 'SELECT pid FROM pg_stat_replication')
+    const senders = await runQuery<{ pid: number }>(this.url(node), 'SELECT pid FROM pg_stat_replication')
     for (const { pid } of senders) sendSignal(pid, 'SIGSTOP')
     await until(() => senders.every(({ pid }) => isHalted(pid)), `${node} has stopped sending`)
   }
@@ -221,7 +221,7 @@ export class PatroniCluster {
     const leader = members.find(isLeader)
     if (leader === undefined || members.filter(isStreaming).length !== this.#size - 1) return false
     const streams = `SELECT count(*)::int AS n FROM pg_stat_replication WHERE state = 'streaming'`
-    return (await ask<{ n: number }>(this.url(leader.name), streams))[0]!.n === this.#size - 1
+    return (await runQuery<{ n: number }>(this.url(leader.name), streams))[0]!.n === this.#size - 1
   }
 
   async close(): Promise<void> {

@@ -58,12 +58,12 @@ export class ClientPair {
     this.#opened = undefined
   }
 
-  async #onBoth(ask: (side: Side) => Promise<string>): Promise<Answers> {
+  async #onBoth(run: (side: Side) => Promise<string>): Promise<Answers> {
     const opened = this.#opened
     if (opened === undefined) throw new Error('call open() first')
 
     const before = opened.session.lastOutcome
-    const [plain, library] = await Promise.all([unlessStuck(ask(opened.plain)), unlessStuck(ask(opened.library))])
+    const [plain, library] = await Promise.all([unlessStuck(run(opened.plain)), unlessStuck(run(opened.library))])
     const outcome = opened.session.lastOutcome
     return { plain, library, isFromReplica: outcome !== before && outcome?.reason === undefined }
   }

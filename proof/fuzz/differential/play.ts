@@ -197,7 +197,7 @@ class Player {
     if (twin.direct.server.socket.destroyed) return []
     const texts = pipeline.flatMap(({ statements }) => statements.map(({ text }) => text))
     const wasInTransaction = twin.direct.status === 'T'
-    const proxied = await this.#ask(twin, 'proxied', requests, texts.includes(ENDLESS.text))
+    const proxied = await this.#sendToSide(twin, 'proxied', requests, texts.includes(ENDLESS.text))
     const sent = this.#stage.tap.take()
     this.sent.push(...sent)
     if (twin.isSurvivor && proxied.at(-1) === CLOSED) {
@@ -210,7 +210,7 @@ class Player {
       if (proxied.includes('E ERROR 57014')) return this.#failAlike(twin, proxied)
     }
     const before = twin.isSurvivor && proxied.some(isError) ? await this.#stage.stored('oracle') : undefined
-    const direct = await this.#ask(twin, 'direct', requests, texts.includes(ENDLESS.text))
+    const direct = await this.#sendToSide(twin, 'direct', requests, texts.includes(ENDLESS.text))
     if (before !== undefined && !isSame(direct, proxied)) return this.#part(before, texts)
     this.#compare(twin, direct, proxied, texts)
     twin.driver.learn(requests, direct)
@@ -219,7 +219,7 @@ class Player {
     return direct
   }
 
-  async #ask(twin: Twin, side: 'direct' | 'proxied', requests: readonly Encoded[], isEndless: boolean): Promise<string[]> {
+  async #sendToSide(twin: Twin, side: 'direct' | 'proxied', requests: readonly Encoded[], isEndless: boolean): Promise<string[]> {
     let isOver = false
     const messages = requests.flatMap(({ messages }) => messages)
     const answer = twin[side].exchange(messages, requests.length).finally(() => (isOver = true))

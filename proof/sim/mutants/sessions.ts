@@ -127,7 +127,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     name: 'settled-by-an-old-position',
     breaks: 'a session in doubt is settled by an old position of the primary, from before the session began',
     edits: [
-      { file: 'src/core/execution/settle-by-primary.js', find: 'monitor.ask(primary)', replace: 'Promise.resolve()' },
+      { file: 'src/core/execution/settle-by-primary.js', find: 'monitor.poll(primary)', replace: 'Promise.resolve()' },
       { file: 'src/core/execution/settle-by-primary.js', find: 'primary.locatedAt >= since', replace: 'true' },
     ],
   },

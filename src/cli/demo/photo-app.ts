@@ -107,17 +107,17 @@ async function show(
 }
 
 /**
- * Runs `ask`, a read or write in the database, and resolves to its result. If the cluster cannot serve it now, this
+ * Runs `run`, a read or write in the database, and resolves to its result. If the cluster cannot serve it now, this
  * function counts the failure, tells the visitor, and resolves to `undefined`.
  */
 export async function answered<R>(
-  ask: () => Promise<R>,
+  run: () => Promise<R>,
   what: string,
   res: ServerResponse,
   { policy, scoreboard }: PhotoAppContext,
 ) {
   try {
-    return await ask()
+    return await run()
   } catch (error) {
     scoreboard.failed(policy)
     const reason = outageOf(error)

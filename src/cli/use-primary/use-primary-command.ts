@@ -76,7 +76,7 @@ export const usePrimaryCommand: Command = {
     const specs = specsOf(urls)
     const chosen = find(name, specs)
     const driver = await loadDriver()
-    const servers = await Promise.all(specs.map(spec => ask(spec, driver)))
+    const servers = await Promise.all(specs.map(spec => queryServer(spec, driver)))
     const { database, user } = checked(chosen.id, servers)
     const hasObjects = servers.some(server => 'answer' in server && parseStored(server.answer.stored).objects.length > 0)
     const asObject = hasObjects || values['older-releases'] === true
@@ -103,7 +103,7 @@ function find(name: string, specs: readonly PostgresNodeSpec[]): PostgresNodeSpe
   throw new UsageError(`${named.length === 0 ? 'No URL leads' : 'Several URLs lead'} to "${name}"; the servers are ${names}`)
 }
 
-async function ask({ id: name, clientConfig }: PostgresNodeSpec, driver: Driver): Promise<Server> {
+async function queryServer({ id: name, clientConfig }: PostgresNodeSpec, driver: Driver): Promise<Server> {
   try {
     const { rows } = await onOwnConnection(driver, clientConfig, TIMEOUT_MS, systemClock, client =>
       client.query<Answer>(INTERNAL_QUERY),

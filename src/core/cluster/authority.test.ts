@@ -12,7 +12,7 @@ class World implements Authority {
   readonly follower: AuthorityFollower
   readonly warnings: string[] = []
   /** The times of its queries. */
-  readonly asked: number[] = []
+  readonly queriedAt: number[] = []
   answerMs = 10
   refreshed = 0
   isIdle = false
@@ -33,7 +33,7 @@ class World implements Authority {
   }
 
   ask() {
-    this.asked.push(this.clock.now())
+    this.queriedAt.push(this.clock.now())
     return new Promise<Awaited<ReturnType<Authority['ask']>>>((resolve, reject) => {
       const { says } = this
       if (says === undefined) return
@@ -50,34 +50,34 @@ class World implements Authority {
     await started
   }
 
-  async askedWithin(ms: number): Promise<number> {
-    const before = this.asked.length
+  async queriesWithin(ms: number): Promise<number> {
+    const before = this.queriedAt.length
     await this.clock.advance(ms)
-    return this.asked.length - before
+    return this.queriedAt.length - before
   }
 }
 
 const MINUTE_MS = 60_000
 
-test('while nothing changes, the authority is asked about every ten seconds, and two processes do not ask at the same moments', async () => {
+test('while nothing changes, the authority is queried about every ten seconds, and two processes do not query it at the same moments', async () => {
   const world = new World()
   await world.start()
-  await world.askedWithin(MINUTE_MS)
-  const count = await world.askedWithin(10 * MINUTE_MS)
+  await world.queriesWithin(MINUTE_MS)
+  const count = await world.queriesWithin(10 * MINUTE_MS)
   expect(count).toBeGreaterThanOrEqual(48)
   expect(count).toBeLessThanOrEqual(80)
-  const pauses = world.asked.slice(-10).map((at, i, all) => at - (all[i - 1] ?? 0))
+  const pauses = world.queriedAt.slice(-10).map((at, i, all) => at - (all[i - 1] ?? 0))
   expect(new Set(pauses.slice(1)).size).toBe(9)
 })
 
-test('when the primary falls silent, the authority is asked at once, then at most about once a second; its own silence causes one warning', async () => {
+test('when the primary falls silent, the authority is queried at once, then at most about once a second; its own silence causes one warning', async () => {
   const world = new World()
   await world.start()
-  await world.askedWithin(MINUTE_MS)
+  await world.queriesWithin(MINUTE_MS)
   world.says = new Error('no leader')
   world.cluster.lose(world.cluster.node('p'), { reason: 'cut' })
-  expect(await world.askedWithin(1)).toBe(1)
-  const count = await world.askedWithin(MINUTE_MS)
+  expect(await world.queriesWithin(1)).toBe(1)
+  const count = await world.queriesWithin(MINUTE_MS)
   expect(count).toBeGreaterThanOrEqual(45)
   expect(count).toBeLessThanOrEqual(90)
   expect(world.warnings).toEqual(['the authority did not name a usable primary: no leader. Its last response still applies: p.'])
@@ -87,19 +87,19 @@ test.each([10, 3_000])('a server whose role keeps changing causes no flood of qu
   const world = new World()
   await world.start()
   world.answerMs = answerMs
-  const before = world.asked.length
+  const before = world.queriedAt.length
   for (let i = 0; i < 1_000; i++) {
     const at = world.clock.now()
     world.cluster.observe(world.cluster.node('r1'), answer(i % 2 ? 'replica' : 'primary', 100, at, { epoch: 2 }))
     await world.clock.advance(1)
   }
-  expect(world.asked.length - before).toBeLessThanOrEqual(11)
+  expect(world.queriedAt.length - before).toBeLessThanOrEqual(11)
 })
 
-test('if servers change during a query, the authority is asked again before that query times out', async () => {
+test('if servers change during a query, the authority is queried again before that query times out', async () => {
   const world = new World()
   await world.start()
-  await world.askedWithin(MINUTE_MS)
+  await world.queriesWithin(MINUTE_MS)
   world.says = undefined
   world.cluster.lose(world.cluster.node('p'), { reason: 'cut' })
   await world.clock.advance(1)
@@ -132,27 +132,27 @@ test('when the named node leaves, none is chosen until the authority names anoth
   expect(world.cluster.primary?.id).toBe('r1')
 })
 
-test('if the named server is not among the nodes, every node is asked, and the server is looked for once more', async () => {
+test('if the named server is not among the nodes, every node is polled, and the server is looked for once more', async () => {
   const world = new World()
   await world.start()
   expect(world.refreshed).toBe(0)
   world.says = 'db-9'
-  await world.askedWithin(MINUTE_MS)
+  await world.queriesWithin(MINUTE_MS)
   expect(world.refreshed).toBeGreaterThan(0)
   expect(world.warnings).toHaveLength(1)
   expect(world.follower.status).toMatchObject({ primary: undefined, problem: expect.stringContaining('db-9') })
 })
 
-test('an idle process does not ask the authority; its next request waits for an answer', async () => {
+test('an idle process does not query the authority; its next request waits for an answer', async () => {
   const world = new World()
   await world.start()
   world.isIdle = true
-  expect(await world.askedWithin(MINUTE_MS)).toBe(0)
+  expect(await world.queriesWithin(MINUTE_MS)).toBe(0)
   world.isIdle = false
   world.says = 'r1'
   await world.start()
   expect(world.follower.status.primary).toBe('r1')
-  expect(await world.askedWithin(MINUTE_MS)).toBeGreaterThan(3)
+  expect(await world.queriesWithin(MINUTE_MS)).toBeGreaterThan(3)
   expect(world.warnings).toEqual([])
 })
 
@@ -164,13 +164,13 @@ test('a start waits for a slow authority, and nobody blames it', async () => {
   expect([await primaryAtStart, world.warnings]).toEqual(['p', []])
 })
 
-test('a late answer does not replace one that was asked for later', async () => {
+test('a late answer does not replace the answer to a later query', async () => {
   const world = new World()
   world.answerMs = 1_050
   void world.follower.start()
   Object.assign(world, { says: 'r1', answerMs: 10 })
   await world.clock.advance(1_060)
-  expect([world.asked.length, world.follower.status.primary]).toEqual([2, 'r1'])
+  expect([world.queriedAt.length, world.follower.status.primary]).toEqual([2, 'r1'])
 })
 
 test('after an idle time, a silent authority delays requests only for one time-out while its primary takes writes', async () => {

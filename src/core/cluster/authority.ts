@@ -99,7 +99,7 @@ export class AuthorityFollower {
   #warned: string | undefined
   /** The servers that take writes, with their incarnations. */
   readonly #writers = new Map<Node, string | undefined>()
-  #isAsking = false
+  #isQuerying = false
   /** The servers have changed since the authority was last asked for the primary. */
   #isOutdated = false
   #isStopped = false
@@ -140,7 +140,7 @@ export class AuthorityFollower {
     this.#timer?.cancel()
     return new Promise(resolve => {
       const onLate = () => void Promise.resolve(polled).then(() => mayGoOn() && resolve())
-      void this.#ask(onLate, polled).then(resolve)
+      void this.#query(onLate, polled).then(resolve)
     })
   }
 
@@ -179,10 +179,10 @@ export class AuthorityFollower {
     this.#pauseMs = SHORTEST_PAUSE_MS
     // The open request may have got "no leader" from every live member, and wait only for a silent one.
     this.#repeatSoon?.()
-    if (this.#isAsking) this.#isOutdated = true
+    if (this.#isQuerying) this.#isOutdated = true
     // Not before the start, and never more often than the shortest pause allows.
     else if (this.#timer !== undefined && !this.#isStopped)
-      this.#askIn(this.#answeredAt + SHORTEST_PAUSE_MS - this.#context.clock.now())
+      this.#queryIn(this.#answeredAt + SHORTEST_PAUSE_MS - this.#context.clock.now())
   }
 
   /**
@@ -196,17 +196,17 @@ export class AuthorityFollower {
     this.#appoint()
   }
 
-  #askIn(pauseMs: number): void {
+  #queryIn(pauseMs: number): void {
     this.#timer?.cancel()
-    const ask = () => {
-      if (!this.#context.isIdle()) void this.#ask()
+    const query = () => {
+      if (!this.#context.isIdle()) void this.#query()
     }
-    this.#timer = this.#context.clock.setTimer(ask, Math.max(0, pauseMs))
+    this.#timer = this.#context.clock.setTimer(query, Math.max(0, pauseMs))
   }
 
-  async #ask(onLate?: () => void, polled?: Promise<unknown>): Promise<void> {
+  async #query(onLate?: () => void, polled?: Promise<unknown>): Promise<void> {
     const { clock } = this.#context
-    this.#isAsking = true
+    this.#isQuerying = true
     this.#isOutdated = false
     const signal = this.#beginQuery()
     const answer = await this.#firstOutcome(signal, onLate)
@@ -214,13 +214,13 @@ export class AuthorityFollower {
     // A later query to the authority has replaced this one.
     if (signal !== this.#signal) return
     // The polls have shown a change, which may be newer than this answer.
-    if (polled !== undefined && this.#isOutdated && !this.#isStopped) return this.#ask(onLate)
+    if (polled !== undefined && this.#isOutdated && !this.#isStopped) return this.#query(onLate)
     if ('value' in answer) await this.#follow(answer.value)
     else this.#miss(answer.cause)
     if (this.#isStopped || signal !== this.#signal) return
-    this.#isAsking = false
+    this.#isQuerying = false
     this.#answeredAt = clock.now()
-    this.#askIn(this.#isOutdated ? SHORTEST_PAUSE_MS : this.#nextPause())
+    this.#queryIn(this.#isOutdated ? SHORTEST_PAUSE_MS : this.#nextPause())
   }
 
   /** Sends the query every `timeoutMs`, and after a change of the servers, until one request has ended or `signal` aborts. */

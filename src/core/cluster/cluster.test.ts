@@ -181,7 +181,7 @@ describe('rule 8: there is one primary', () => {
 
   test.each([
     ['ignored if it may be from before the promotion', { sentAt: 15 }, 'r1'],
-    ['believed if it was asked for later', { sentAt: 21 }, undefined],
+    ['believed if its query was sent later', { sentAt: 21 }, undefined],
     ['believed after a restart', { sentAt: 15, incarnation: 'life 2' }, undefined],
   ])('the answer "replica" of a promoted node is %s', (_, late, primary) => {
     const cluster = clusterAt(100, 80)
@@ -412,7 +412,7 @@ describe('rule 8: there is one primary', () => {
     })
   })
 
-  describe('after a time in which no node was asked', () => {
+  describe('after a time in which no node was polled', () => {
     const HOUR = 3_600_000
     const old = (other: Partial<Observation> = {}) => answer('primary', 500, HOUR, other)
     const promoted = (other: Partial<Observation> = {}) => answer('primary', 490, HOUR, { epoch: 2, ...other })
@@ -473,7 +473,7 @@ describe('rule 8: there is one primary', () => {
       expect(primaryOf(cluster)).toEqual(['r1', T2])
     })
 
-    test('a silent primary is asked three times; an answer in between is no evidence either', () => {
+    test('a silent primary is polled three times; an answer in between is no evidence either', () => {
       const silent = resumed(undefined, promoted())
       expect([...primaryOf(silent), silent.isContested]).toEqual(['p', T1, true])
       fallSilent(silent, 'p')
@@ -590,14 +590,14 @@ describe('rule 8: there is one primary', () => {
 
     test('of the operator count more than the decision that a standby has from a lost primary', () => {
       const cluster = newCluster(1)
-      const ask = (at: number) => {
+      const poll = (at: number) => {
         cluster.observe(cluster.node('r1'), answer('replica', 100, at, { decided: 1 }))
         cluster.observe(cluster.node('p'), old(at + 1, 0))
       }
-      cluster.resume(() => ask(0))
+      cluster.resume(() => poll(0))
       expect(cluster.dispute).toMatch(/r1 knows of a newer primary/)
       cluster.appoint(cluster.node('p'), true)
-      ask(10)
+      poll(10)
       expect([primaryOf(cluster), decisionOf(cluster)]).toEqual([
         ['p', T1],
         ['p', 1_000],

@@ -211,13 +211,13 @@ export class Cluster extends ClusterPositions {
   }
 
   /**
-   * Records that the node could not be reached. It is not used until it responds again. `asked`: the failure was an
+   * Records that the node could not be reached. It is not used until it responds again. `wasPolled`: the failure was an
    * unanswered position query. Default false.
    */
-  lose(node: Node, problem: NodeProblem, asked = false): void {
+  lose(node: Node, problem: NodeProblem, wasPolled = false): void {
     if (!this.nodes.includes(node)) return
     node.reachable = false
-    if (asked) node.unanswered++
+    if (wasPolled) node.unanswered++
     this.setProblem(node, problem)
     this.#choose()
     this.changed(node)

@@ -21,7 +21,7 @@ class World {
   /** Those that take longer than {@link ROUND_TRIP_MS}. */
   readonly slowMs = new Map<string, number>()
   /** When each node was asked. */
-  readonly asked = new Map<string, number[]>()
+  readonly polled = new Map<string, number[]>()
   readonly #underWay = new Map<string, number>()
   mostAtOnce = 0
 
@@ -32,7 +32,7 @@ class World {
     this.monitor = new Monitor(this.cluster, this.room, (id, timeoutMs) => this.#probe(id, timeoutMs), this.clock, options)
     for (const id of ids(this.cluster.nodes)) {
       this.positions.set(id, 100)
-      this.asked.set(id, [])
+      this.polled.set(id, [])
     }
     onTestFinished(() => this.monitor.stop())
   }
@@ -44,11 +44,11 @@ class World {
   }
 
   /** When `id` was asked within the next `ms`, counted from now. */
-  async askedWithin(id: string, ms: number): Promise<number[]> {
+  async pollsWithin(id: string, ms: number): Promise<number[]> {
     const from = this.clock.now()
-    const before = this.asked.get(id)!.length
+    const before = this.polled.get(id)!.length
     await this.clock.advance(ms)
-    return this.asked
+    return this.polled
       .get(id)!
       .slice(before)
       .map(at => at - from)
@@ -56,7 +56,7 @@ class World {
 
   async #probe(id: string, timeoutMs: number): Promise<Observation> {
     const sentAt = this.clock.now()
-    this.asked.get(id)!.push(sentAt)
+    this.polled.get(id)!.push(sentAt)
     const underWay = (this.#underWay.get(id) ?? 0) + 1
     this.#underWay.set(id, underWay)
     this.mostAtOnce = Math.max(this.mostAtOnce, underWay)
@@ -72,7 +72,7 @@ class World {
 }
 
 describe('pace', () => {
-  test('start asks each node once and resolves when all have answered or failed', async () => {
+  test('start polls each node once and resolves when all have answered or failed', async () => {
     const world = new World(2)
     world.down.add('r2')
     let started = false
@@ -91,47 +91,47 @@ describe('pace', () => {
   test('slow while no read waits', async () => {
     const world = new World()
     await world.start()
-    expect(await world.askedWithin('r1', 2_000)).toEqual([500, 1_002, 1_504])
-    expect(await world.askedWithin('p', 2_000)).toHaveLength(4)
+    expect(await world.pollsWithin('r1', 2_000)).toEqual([500, 1_002, 1_504])
+    expect(await world.pollsWithin('p', 2_000)).toHaveLength(4)
   })
 
   test('the interval is the configured one', async () => {
     const world = new World(1, { pollIntervalMs: 100 })
     await world.start()
-    expect(await world.askedWithin('r1', 1_000)).toHaveLength(9)
+    expect(await world.pollsWithin('r1', 1_000)).toHaveLength(9)
   })
 
-  test('without a primary, processes that asked at the same moments stop doing so, and ask no less often', async () => {
+  test('without a primary, processes that polled at the same moments stop doing so, and poll no less often', async () => {
     const processes = [1, 2, 3, 4, 5].map(seed => new World(1, {}, seed))
-    const asked: number[][] = []
+    const polled: number[][] = []
     for (const world of processes) {
       await world.start()
       world.down.add('p')
       await world.clock.advance(1_100)
       expect(world.cluster.writable).toBe(false)
-      asked.push(await world.askedWithin('r1', 1_000))
+      polled.push(await world.pollsWithin('r1', 1_000))
     }
-    for (const each of asked) expect(each.length).toBeGreaterThanOrEqual(9)
-    expect(new Set(asked.flat()).size).toBe(asked.flat().length)
+    for (const each of polled) expect(each.length).toBeGreaterThanOrEqual(9)
+    expect(new Set(polled.flat()).size).toBe(polled.flat().length)
   })
 
   test('at the pace of the round trip while a read waits, and slow again afterwards', async () => {
     const world = new World()
     await world.start()
     const waited = world.room.wait(T1, 200n, 100)
-    const asked = await world.askedWithin('r1', 99)
-    expect(asked.length).toBeGreaterThan(20)
-    expect(asked.length).toBeLessThanOrEqual(25)
+    const polled = await world.pollsWithin('r1', 99)
+    expect(polled.length).toBeGreaterThan(20)
+    expect(polled.length).toBeLessThanOrEqual(25)
     await world.clock.advance(1)
     expect(await waited).toBe('timed-out')
-    expect((await world.askedWithin('r1', 1_000)).length).toBeLessThanOrEqual(4)
+    expect((await world.pollsWithin('r1', 1_000)).length).toBeLessThanOrEqual(4)
   })
 
   test('moderate for the primary: no read waits for it, but it shows how far the others are behind', async () => {
     const world = new World()
     await world.start()
     void world.room.wait(T1, 200n, 1_000)
-    expect(await world.askedWithin('p', 999)).toHaveLength(9)
+    expect(await world.pollsWithin('p', 999)).toHaveLength(9)
   })
 
   test('slower for a replica with a long delay: reads hardly wait any longer for that', async () => {
@@ -139,10 +139,10 @@ describe('pace', () => {
     await world.start()
     world.cluster.primaryAt(T1, 200n, world.clock.now())
     const waited = world.room.wait(T1, 200n, 2_000)
-    const early = await world.askedWithin('r1', 100)
+    const early = await world.pollsWithin('r1', 100)
     expect(early.length).toBeGreaterThan(15)
     await world.clock.advance(400)
-    const late = await world.askedWithin('r1', 100)
+    const late = await world.pollsWithin('r1', 100)
     expect(late.length).toBeGreaterThanOrEqual(100 / (ROUND_TRIP_MS + 20))
     expect(late.length).toBeLessThan(early.length / 2)
     world.positions.set('r1', 200)
@@ -153,7 +153,7 @@ describe('pace', () => {
     world.positions.set('r1', 300)
     await world.clock.advance(200)
     void world.room.wait(T1, 400n, 100)
-    expect((await world.askedWithin('r1', 99)).length).toBeGreaterThan(20)
+    expect((await world.pollsWithin('r1', 99)).length).toBeGreaterThan(20)
   })
 
   test('a wait ends within about two round trips after the replica has caught up', async () => {
@@ -173,14 +173,14 @@ describe('pace', () => {
     world.cluster.primaryAt(T1, 200n, world.clock.now() + 10)
     world.monitor.nudge()
     await world.clock.advance(200)
-    const asked = await world.askedWithin('r1', 500)
-    expect(asked.length).toBeGreaterThan(3)
-    expect(asked.length).toBeLessThanOrEqual(5)
+    const polled = await world.pollsWithin('r1', 500)
+    expect(polled.length).toBeGreaterThan(3)
+    expect(polled.length).toBeLessThanOrEqual(5)
     // It has caught up meanwhile, and is left alone again.
-    expect((await world.askedWithin('r2', 500)).length).toBeLessThanOrEqual(1)
+    expect((await world.pollsWithin('r2', 500)).length).toBeLessThanOrEqual(1)
     world.positions.set('r1', 200)
     await world.clock.advance(200)
-    expect((await world.askedWithin('r1', 500)).length).toBeLessThanOrEqual(1)
+    expect((await world.pollsWithin('r1', 500)).length).toBeLessThanOrEqual(1)
   })
 
   test('slow for nodes that cannot serve the read: a balanced address, or a refused node', async () => {
@@ -188,10 +188,10 @@ describe('pace', () => {
     await world.start()
     world.cluster.observe(world.cluster.node('p'), answer('primary', 100, world.clock.now(), { system: '8' }))
     const waited = world.room.wait(T1, 200n, 400)
-    expect((await world.askedWithin('reader', 400)).length).toBeLessThanOrEqual(2)
+    expect((await world.pollsWithin('reader', 400)).length).toBeLessThanOrEqual(2)
     expect(await waited).toBe('timed-out')
     world.cluster.primaryAt(T1, 500n, world.clock.now())
-    expect((await world.askedWithin('reader', 2_000)).length).toBeLessThanOrEqual(5)
+    expect((await world.pollsWithin('reader', 2_000)).length).toBeLessThanOrEqual(5)
   })
 })
 
@@ -206,7 +206,7 @@ describe('one poll at a time', () => {
     }
     await Promise.all(waits)
     expect(world.mostAtOnce).toBe(1)
-    for (const id of ['p', 'r1', 'r2']) expect(world.asked.get(id)!.length).toBeLessThanOrEqual(20)
+    for (const id of ['p', 'r1', 'r2']) expect(world.polled.get(id)!.length).toBeLessThanOrEqual(20)
   })
 
   test('also while a node answers more slowly than before', async () => {
@@ -220,7 +220,7 @@ describe('one poll at a time', () => {
     }
     expect(await waited).toBe('timed-out')
     expect(world.mostAtOnce).toBe(1)
-    expect(world.asked.get('r1')!.length).toBeGreaterThan(3)
+    expect(world.polled.get('r1')!.length).toBeGreaterThan(3)
   })
 
   test('a stream of nudges makes a poll earlier, and never later', async () => {
@@ -232,35 +232,35 @@ describe('one poll at a time', () => {
       world.monitor.nudge()
       await world.clock.advance(1)
     }
-    const asked = world.asked.get('r1')!.filter(at => at > from)
-    expect(asked.length).toBeGreaterThanOrEqual(3)
-    expect(asked.length).toBeLessThanOrEqual(5)
+    const polled = world.polled.get('r1')!.filter(at => at > from)
+    expect(polled.length).toBeGreaterThanOrEqual(3)
+    expect(polled.length).toBeLessThanOrEqual(5)
   })
 })
 
 describe('failures', () => {
-  test('a failing node is lost, is asked for ever, and is used again after its first answer', async () => {
+  test('a failing node is lost, is polled indefinitely, and is used again after its first answer', async () => {
     const world = new World()
     await world.start()
     world.down.add('r1')
     await world.clock.advance(600)
     expect(world.cluster.node('r1').usable).toBe(false)
-    const asked = await world.askedWithin('r1', 10_000)
-    expect(asked.length).toBeGreaterThan(15)
-    expect(asked.length).toBeLessThan(25)
+    const polled = await world.pollsWithin('r1', 10_000)
+    expect(polled.length).toBeGreaterThan(15)
+    expect(polled.length).toBeLessThan(25)
     world.down.delete('r1')
     await world.clock.advance(600)
     expect(world.cluster.node('r1').usable).toBe(true)
   })
 
-  test('a node that is down is not asked faster while a read waits', async () => {
+  test('a node that is down is not polled faster while a read waits', async () => {
     const world = new World()
     world.down.add('r1')
     const started = world.monitor.start()
     await world.clock.advance(50)
     await started
     const waited = world.room.wait(T1, 200n, 2_000)
-    expect((await world.askedWithin('r1', 2_000)).length).toBeLessThanOrEqual(4)
+    expect((await world.pollsWithin('r1', 2_000)).length).toBeLessThanOrEqual(4)
     expect(await waited).toBe('timed-out')
   })
 
@@ -268,10 +268,10 @@ describe('failures', () => {
     const world = new World(2)
     await world.start()
     world.silent.add('r1')
-    const before = world.asked.get('r1')!.length
+    const before = world.polled.get('r1')!.length
     await world.clock.advance(4_000)
-    expect(world.asked.get('r1')!.length).toBe(before + 1)
-    expect(world.asked.get('r2')!.length).toBeGreaterThan(before + 3)
+    expect(world.polled.get('r1')!.length).toBe(before + 1)
+    expect(world.polled.get('r2')!.length).toBeGreaterThan(before + 3)
   })
 
   test('a probe that throws instead of rejecting is a failure like any other', async () => {
@@ -295,12 +295,12 @@ describe('failures', () => {
     })
     await world.clock.advance(600)
     expect(heard.map(({ message }) => message)).toContain('the poller of r1 failed')
-    expect((await world.askedWithin('r1', 2_000)).length).toBeGreaterThan(2)
+    expect((await world.pollsWithin('r1', 2_000)).length).toBeGreaterThan(2)
   })
 })
 
 describe('refresh', () => {
-  test('asks every node after the call, and resolves when all have answered or failed', async () => {
+  test('polls every node after the call, and resolves when all have answered or failed', async () => {
     const world = new World(2)
     await world.start()
     world.down.add('r2')
@@ -314,7 +314,7 @@ describe('refresh', () => {
     expect([settled, world.cluster.node('r1').applied]).toEqual([false, 200n])
     await world.clock.advance(1)
     expect([settled, world.cluster.node('r2').usable]).toEqual([true, false])
-    for (const id of ['p', 'r1', 'r2']) expect(world.asked.get(id)!.at(-1), id).toBe(before)
+    for (const id of ['p', 'r1', 'r2']) expect(world.polled.get(id)!.at(-1), id).toBe(before)
   })
 
   test('does not count a query that was under way: its answer may be too old for the caller', async () => {
@@ -324,22 +324,22 @@ describe('refresh', () => {
     // The poll that is due by itself is under way, and its answer is of now.
     await world.clock.advance(500)
     const called = world.clock.now()
-    const refreshed = world.monitor.refresh().then(() => world.asked.get('r1')!.at(-1)!)
+    const refreshed = world.monitor.refresh().then(() => world.polled.get('r1')!.at(-1)!)
     await world.clock.advance(100)
     expect(await refreshed).toBeGreaterThan(called)
   })
 
-  test('called many times at once, asks once more, after all those calls', async () => {
+  test('called many times at once, polls once more, after all those calls', async () => {
     const world = new World()
     await world.start()
     world.slowMs.set('r1', 30)
-    const done: { readonly called: number; readonly asked: number }[] = []
+    const done: { readonly called: number; readonly polled: number }[] = []
     const refresh = () => {
       const called = world.clock.now()
-      const before = world.asked.get('r1')!.length
+      const before = world.polled.get('r1')!.length
       void world.monitor.refresh().then(() => {
-        const asked = world.asked.get('r1')!.slice(before)
-        done.push({ called, asked: asked[0] ?? Number.NaN })
+        const polled = world.polled.get('r1')!.slice(before)
+        done.push({ called, polled: polled[0] ?? Number.NaN })
       })
     }
     refresh()
@@ -347,21 +347,21 @@ describe('refresh', () => {
     for (let i = 0; i < 20; i++) refresh()
     await world.clock.advance(100)
     expect(done).toHaveLength(21)
-    for (const { called, asked } of done) expect(asked).toBeGreaterThanOrEqual(called)
+    for (const { called, polled } of done) expect(polled).toBeGreaterThanOrEqual(called)
     // The first, and one for the twenty.
-    expect(world.asked.get('r1')).toHaveLength(3)
+    expect(world.polled.get('r1')).toHaveLength(3)
   })
 
-  test('asks no node after stop, and settles', async () => {
+  test('polls no node after stop, and settles', async () => {
     const world = new World()
     await world.start()
     world.monitor.stop()
     await world.monitor.refresh()
-    expect(world.asked.get('r1')).toHaveLength(1)
+    expect(world.polled.get('r1')).toHaveLength(1)
   })
 })
 
-test('a node is not asked any more when the process is idle, until the next start', async () => {
+test('a node is no longer polled when the process is idle, until the next start', async () => {
   let goesOn = true
   const rested: string[] = []
   const world = new World(1, { goesOn: () => goesOn, onRest: ({ id }) => void rested.push(id) })
@@ -373,7 +373,7 @@ test('a node is not asked any more when the process is idle, until the next star
   world.positions.set('r1', 200)
   await world.start()
   expect(world.cluster.node('r1').applied).toBe(200n)
-  expect((await world.askedWithin('r1', 2_000)).length).toBeGreaterThan(2)
+  expect((await world.pollsWithin('r1', 2_000)).length).toBeGreaterThan(2)
 })
 
 test('all nodes rest together, also if the last poll of one finds a reason to go on', async () => {
@@ -389,7 +389,7 @@ test('all nodes rest together, also if the last poll of one finds a reason to go
   expect([rested.sort(), world.clock.pendingTimers]).toEqual([['p', 'r1', 'r2'], 0])
 })
 
-test('a nudge after a rest asks for a new start, and polls no node', async () => {
+test('a nudge after a rest requests a new start, and polls no node', async () => {
   let wakes = 0
   const world = new World(1, { goesOn: () => false, wake: () => void wakes++ })
   await world.start()
@@ -424,7 +424,7 @@ describe('stop', () => {
     world.monitor.stop()
     world.monitor.nudge()
     expect(world.clock.pendingTimers).toBe(0)
-    expect(await world.askedWithin('r1', 5_000)).toEqual([])
+    expect(await world.pollsWithin('r1', 5_000)).toEqual([])
   })
 
   test('a later answer or failure changes nothing', async () => {
@@ -462,23 +462,26 @@ test.each([
   [1, 1],
   [3, 9],
 ])(
-  'with %i statements in progress, a replica that a read has passed by is asked once, after %i round trips',
+  'with %i statements in progress, a replica that a read has passed by is polled once, after %i round trips',
   async (count, roundTrips) => {
     const world = new World()
     await world.start()
     world.cluster.primary!.inFlight = count
     world.room.passedBy()
-    expect(await world.askedWithin(world.cluster.nodes[1]!.id, 90)).toEqual([roundTrips * ROUND_TRIP_MS])
+    expect(await world.pollsWithin(world.cluster.nodes[1]!.id, 90)).toEqual([roundTrips * ROUND_TRIP_MS])
   },
 )
 
 test.each([
   [60, 30],
   [500, 100],
-])('a replica that is %i ms behind is asked after %i ms, if a read has passed it by and nobody waits', async (lagMs, afterMs) => {
-  const world = new World()
-  await world.start()
-  world.cluster.node('r1').lagMs = lagMs
-  world.room.passedBy()
-  expect(await world.askedWithin('r1', 150)).toEqual([afterMs])
-})
+])(
+  'a replica that is %i ms behind is polled after %i ms, if a read has passed it by and nobody waits',
+  async (lagMs, afterMs) => {
+    const world = new World()
+    await world.start()
+    world.cluster.node('r1').lagMs = lagMs
+    world.room.passedBy()
+    expect(await world.pollsWithin('r1', 150)).toEqual([afterMs])
+  },
+)

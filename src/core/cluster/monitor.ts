@@ -148,8 +148,8 @@ export class Monitor {
 
   async #pollAll(): Promise<void> {
     this.#state = 'polling'
-    const asked = this.#pollers.map(async poller => ({ poller, answer: await poller.askAnew() }))
-    const answered = await Promise.all(asked)
+    const polls = this.#pollers.map(async poller => ({ poller, answer: await poller.probeAgain() }))
+    const answered = await Promise.all(polls)
     const rank = ({ poller, answer }: (typeof answered)[number]) =>
       (poller.node.definesCluster ? 0 : 2) + (answer.seen?.role === 'primary' ? 0 : 1)
     const inOrder = answered.sort((a, b) => rank(a) - rank(b))
@@ -198,16 +198,16 @@ export class Monitor {
    */
   reconnect(): Promise<unknown> | undefined {
     if (this.#reconnecting !== undefined) return this.#reconnecting
-    const asked = this.#pollers.flatMap(poller => poller.reconnect() ?? [])
-    if (asked.length === 0) return undefined
-    this.#reconnecting = Promise.all(asked).finally(() => {
+    const polls = this.#pollers.flatMap(poller => poller.reconnect() ?? [])
+    if (polls.length === 0) return undefined
+    this.#reconnecting = Promise.all(polls).finally(() => {
       this.#reconnecting = undefined
     })
     return this.#reconnecting
   }
 
   /** Like {@link refresh}, but asks only `node`. Several calls that wait for the node's next answer share one poll. */
-  async ask(node: Node): Promise<void> {
+  async poll(node: Node): Promise<void> {
     await this.#pollers.find(poller => poller.node === node)?.refresh()
   }
 
@@ -308,7 +308,7 @@ class Poller {
   }
 
   poll(): Promise<void> {
-    this.#poll ??= this.ask()
+    this.#poll ??= this.probe()
       .then(answer => this.take(answer))
       .finally(() => {
         this.#poll = undefined
@@ -330,19 +330,19 @@ class Poller {
    * Waits for the answer to an earlier poll, if one is open. Then asks the node again and returns that answer. The
    * caller must report the answer to the cluster.
    */
-  async askAnew(): Promise<Answer> {
+  async probeAgain(): Promise<Answer> {
     while (this.#poll !== undefined) await this.#poll.catch(() => {})
     const { node } = this
     const { cluster, pollTimeoutMs } = this.#context
     const isKnownSilence = node.unanswered > 0 && node !== cluster.primary && cluster.nodes.some(each => each.reachable)
-    const answer = this.ask(isKnownSilence ? Math.min(KNOWN_SILENCE_MS, pollTimeoutMs) : pollTimeoutMs)
+    const answer = this.probe(isKnownSilence ? Math.min(KNOWN_SILENCE_MS, pollTimeoutMs) : pollTimeoutMs)
     this.#poll = answer.then(() => {
       this.#poll = undefined
     })
     return answer
   }
 
-  async ask(timeoutMs = this.#context.pollTimeoutMs, repeats = MAX_REPEATS): Promise<Answer> {
+  async probe(timeoutMs = this.#context.pollTimeoutMs, repeats = MAX_REPEATS): Promise<Answer> {
     this.#timer?.cancel()
     this.#polling = true
     this.node.isMissed = false
@@ -364,7 +364,7 @@ class Poller {
     const wasInterrupted = standstillMs() > (answer.seen === undefined ? 2 * tickMs : timeoutMs + 4 * tickMs)
     if (wasInterrupted && repeats > 0 && !this.#stopped) {
       if (this.#wasFrozen) wake()
-      return this.ask(timeoutMs, repeats - 1)
+      return this.probe(timeoutMs, repeats - 1)
     }
     this.#activeAt = clock.now()
     return answer

@@ -52,7 +52,7 @@ test('without a primary it connects anew, more and more rarely, and finds the mo
   expect(picture()).toEqual(['server B primary', 'server A replica'])
 })
 
-test('a primary that is read-only is asked on new connections, too', async () => {
+test('a primary that is read-only is polled on new connections, too', async () => {
   const { clock, servers, leadsTo, cluster } = await started()
   servers.A = { role: 'primary', isReadOnly: true }
   leadsTo.p = 'B'

@@ -23,7 +23,7 @@ function sampled() {
   return { time, poll, after: (at: number) => samples.after(at)?.offsetIn(lineageOf(SYSTEM, 1)) }
 }
 
-test('a position counts from when it was asked for, not from the answer', () => {
+test('a position counts from when its query was sent, not from the answer', () => {
   const { poll, after } = sampled()
   const [first, second] = [poll(10n), poll(20n)]
   expect([first - 1, first, second - 1, second].map(after)).toEqual([10n, 20n, 20n, undefined])

@@ -176,7 +176,7 @@ export class Callers {
 
     // 1. Query the ceiling's position if it is not known. Another query may supply it meanwhile.
     if (this.positionOf(ceiling) === undefined) {
-      const queried = await untilAborted(this.#queries.ask(), signal)
+      const queried = await untilAborted(this.#queries.fetch(), signal)
       if (this.positionOf(ceiling) === undefined) ceiling.position = queried
     }
     const position = this.positionOf(ceiling)

@@ -19,9 +19,9 @@ export interface CommitWaitContext {
 export interface PrimaryPositions {
   /** Receives the result of the next query that is sent. */
   readonly upcoming: Ceiling
-  readonly askedAt: number
-  readonly isAsking: boolean
+  readonly queriedAt: number
+  readonly isQuerying: boolean
   /** Called when a query is sent. The function that it returns is called with the result. */
   onSend: (() => (position: FencePosition, connection: object | undefined) => void) | undefined
-  ask(): Promise<Ceiling['position']>
+  fetch(): Promise<Ceiling['position']>
 }

@@ -130,7 +130,7 @@ export class RecentFences {
     const { cluster, monitor } = this.#context
     for (const node of cluster.nodes) {
       const isDue = node.role === 'replica' && !node.balanced && sent.at - node.observedAt > this.#queryIntervalMs / 2
-      if (isDue && node.usable && admits(fence, node) && !opens(fence, node)) void monitor.ask(node)
+      if (isDue && node.usable && admits(fence, node) && !opens(fence, node)) void monitor.poll(node)
     }
   }
 
@@ -143,12 +143,12 @@ export class RecentFences {
     const delayMs = Math.max(1, lastSentAt + this.#queryIntervalMs - clock.now())
     this.#timer = clock.setTimer(() => {
       this.#timer = undefined
-      if (!monitor.isStopped && !this.#queries.isAsking && this.#hasRecentReads(clock.now())) void this.#queries.ask()
+      if (!monitor.isStopped && !this.#queries.isQuerying && this.#hasRecentReads(clock.now())) void this.#queries.fetch()
     }, delayMs)
   }
 
   #queryIfDue(now: number): void {
     const queries = this.#queries
-    if (now - queries.askedAt >= this.#queryIntervalMs && !queries.isAsking) void queries.ask()
+    if (now - queries.queriedAt >= this.#queryIntervalMs && !queries.isQuerying) void queries.fetch()
   }
 }

@@ -93,7 +93,7 @@ export class ReplicaHealth {
     if (health.isPolling) return
 
     health.isPolling = true
-    if (this.#lacks(node, position)) await this.#context.monitor.ask(node)
+    if (this.#lacks(node, position)) await this.#context.monitor.poll(node)
     health.isPolling = false
 
     if (this.#lacks(node, position)) {

@@ -55,7 +55,7 @@ import { type NodeStatus, statusOf } from './node-status.js'
 import { Notices } from './notices.js'
 import { recurringWarnings } from './recurring-warnings.js'
 import { secretOf } from './secret-of.js'
-import { askAgainIfSilent } from './start-checks.js'
+import { pollAgainIfSilent } from './start-checks.js'
 import { Watch } from './watch.js'
 
 /** The time limit for reading a server's record of failovers. Milliseconds. After it, the record counts as unknown. */
@@ -123,7 +123,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     this.#watch = new Watch({
       clock,
       idleAfterMs: config.idleAfterMs ?? DATABASE_DEFAULTS.idleAfterMs,
-      askedEveryMs: pollIntervalMs + pollTimeoutMs,
+      polledEveryMs: pollIntervalMs + pollTimeoutMs,
       look: () => inBackground(() => this.#resume()),
       isNeeded: () => this.#needsWatch,
     })
@@ -224,7 +224,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     if (this.#closed !== undefined) return
     this.#notices.resume()
     try {
-      const polled = this.#askAll()
+      const polled = this.#pollAll()
       await Promise.all([polled, this.#authority?.start(polled.catch(() => {}))])
       if (this.#closed === undefined) await this.#inSync?.start()
     } catch (error) {
@@ -233,9 +233,9 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   }
 
   /** Asks every node for its state. If a server was promoted, asks again until it is clear which one is the primary. */
-  async #askAll(): Promise<void> {
+  async #pollAll(): Promise<void> {
     await this.#monitor.start()
-    for (let asked = 1; asked < SILENT_AFTER && this.cluster.isContested; asked++) await this.#monitor.refresh()
+    for (let polls = 1; polls < SILENT_AFTER && this.cluster.isContested; polls++) await this.#monitor.refresh()
   }
 
   /** What the sessions of this database share. */
@@ -361,7 +361,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     this.beginCounting()
     checkQuorums(this.#ladder, this.writePolicy, this.cluster)
     const { pollTimeoutMs = DATABASE_DEFAULTS.pollTimeoutMs } = this.#config
-    await (patient ? this.#askAll() : askAgainIfSilent(() => this.#askAll(), this.cluster, this.clock, pollTimeoutMs))
+    await (patient ? this.#pollAll() : pollAgainIfSilent(() => this.#pollAll(), this.cluster, this.clock, pollTimeoutMs))
     // Closed while the servers were asked, as in a short program. Their silence means nothing then.
     if (this.#closed !== undefined) return
     await this.#membership.mergeTwins()

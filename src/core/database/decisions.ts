@@ -62,7 +62,7 @@ export class Decisions {
 
   async #store(decision: Decision): Promise<void> {
     this.#isBusy = true
-    const isStored = await this.#ask(decision).catch(() => undefined)
+    const isStored = await this.#sendDecision(decision).catch(() => undefined)
     this.#isBusy = false
     if (isStored !== true) this.#notBefore = this.#clock.now() + (isStored === undefined ? AGAIN_MS : REFUSED_MS)
     if (isStored !== undefined) this.#cluster.leftDecision(decision, isStored)
@@ -72,7 +72,7 @@ export class Decisions {
    * Asks a server to store the decision that it is the primary. Resolves to whether it has done so. Rejects when it
    * does not answer.
    */
-  async #ask({ node, ...decision }: Decision): Promise<boolean> {
+  async #sendDecision({ node, ...decision }: Decision): Promise<boolean> {
     const isStored = await this.#nodes.get(node)?.decide?.(decision, TIMEOUT_MS)
     if (isStored === false && !this.#refusing.has(node)) {
       this.#refusing.add(node)

@@ -316,7 +316,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
 
   /** Whether a statement is running, or waits for a primary or for the primary's position. */
   get isBusy(): boolean {
-    return this.inFlight.size > 0 || this.failover.size > 0 || this.#latest.isAsking
+    return this.inFlight.size > 0 || this.failover.size > 0 || this.#latest.isQuerying
   }
 
   /** A position that includes every commit that was acknowledged before this call. `undefined`: not known. Never rejects. */
@@ -338,9 +338,9 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     isRecentEnough = false,
     isPinned = false,
   ): Promise<boolean> {
-    const askPatiently = isPinned ? () => this.#primary.position(signal) : undefined
+    const waitForPosition = isPinned ? () => this.#primary.position(signal) : undefined
     return this.#whenReady(undefined, signal, () =>
-      this.#latest.reaches(node, lease, budgetMs, signal, isRecentEnough, askPatiently),
+      this.#latest.reaches(node, lease, budgetMs, signal, isRecentEnough, waitForPosition),
     )
   }
 

@@ -51,14 +51,14 @@ export function explainNextRead(token: string | undefined, options: ExplainOptio
     rejected = `The token is rejected (${error.reason}) and treated as missing. `
   }
   const explained = explainRead(router, ladder, fenceOf(history, guarantee, cluster))
-  const unasked = user === undefined || !hasStore ? '' : " The user's entry in the token store was not checked."
+  const unchecked = user === undefined || !hasStore ? '' : " The user's entry in the token store was not checked."
   const seconds = Math.round(ageMs / 1_000)
   const idle =
     ageMs === 0 ? '' : ` This process is idle: the read would query the servers first. They last responded ${seconds} s ago.`
   const latest = isTokenless(guarantee)
     ? ` The guarantee is ${guarantee}: the read also needs the primary's position, which was not queried here.`
     : ''
-  return { ...explained, needs: rejected + explained.needs + latest + unasked + idle }
+  return { ...explained, needs: rejected + explained.needs + latest + unchecked + idle }
 }
 
 /** `token` may also be the value of any of Tidemark's cookies. The codec refuses a value that is not a string. */

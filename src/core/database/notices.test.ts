@@ -66,8 +66,8 @@ test('a replica whose delay varies around the limit causes no flood of lines', a
 
 test('a replica of an idle primary is not behind, nor is one whose primary is silent', async () => {
   const { lines, pass } = watch(clusterAt(0, 0))
-  const askedEvery5s = (offset: number) => (second: number) => (second % 5 === offset ? 10 : 'not asked')
-  await pass(600, askedEvery5s(4), askedEvery5s(0))
+  const polledEvery5s = (offset: number) => (second: number) => (second % 5 === offset ? 10 : 'not asked')
+  await pass(600, polledEvery5s(4), polledEvery5s(0))
   expect(lines).toEqual([])
   const missesTheLastWrite = () => 10
   await pass(1, missesTheLastWrite, () => 11)

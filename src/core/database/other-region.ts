@@ -30,7 +30,7 @@ export function otherRegion<L extends Lease, S extends NodeSpec, N extends Engin
       return cluster.writable
     },
     writes: lineage => (cluster.system === undefined ? undefined : parseLineage(lineage)?.system === cluster.system),
-    async asked() {
+    async whenPolled() {
       const { monitor, watched } = executor.context
       first ??= cluster.system === undefined ? monitor.refresh() : Promise.resolve()
       await first

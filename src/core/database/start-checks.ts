@@ -7,14 +7,14 @@ import { ConfigurationError } from '../support/errors.js'
 const TRIES_AT_START = 5
 
 /**
- * Calls `ask` again while no server answers within `timeoutMs`. A server that wakes from sleep misses the first
+ * Calls `poll` again while no server answers within `timeoutMs`. A server that wakes from sleep misses the first
  * time-out, and so does a process that starts on a busy machine. An error comes sooner, and is not tried again.
  */
-export async function askAgainIfSilent(ask: () => Promise<void>, cluster: Cluster, clock: Clock, timeoutMs: number) {
+export async function pollAgainIfSilent(poll: () => Promise<void>, cluster: Cluster, clock: Clock, timeoutMs: number) {
   for (let tries = 0; tries < TRIES_AT_START; tries++) {
-    const askedAt = clock.now()
-    await ask()
-    if (cluster.nodes.some(node => node.reachable) || clock.now() - askedAt < timeoutMs / 2) return
+    const polledAt = clock.now()
+    await poll()
+    if (cluster.nodes.some(node => node.reachable) || clock.now() - polledAt < timeoutMs / 2) return
   }
 }
 

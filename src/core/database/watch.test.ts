@@ -23,15 +23,15 @@ class World {
   constructor(idleAfterMs = 1_000) {
     const look = () => {
       this.looks.push(this.clock.now())
-      return new Promise<void>(resolve => this.clock.setTimer(resolve, LOOK_MS)).then(() => this.#ask())
+      return new Promise<void>(resolve => this.clock.setTimer(resolve, LOOK_MS)).then(() => this.#poll())
     }
-    this.watch = new Watch({ clock: this.clock, idleAfterMs, askedEveryMs: 100, look, isNeeded: () => this.isNeeded })
-    this.#ask()
+    this.watch = new Watch({ clock: this.clock, idleAfterMs, polledEveryMs: 100, look, isNeeded: () => this.isNeeded })
+    this.#poll()
   }
 
   /** Another server than the one that is asked goes on as before. */
-  #ask(): void {
-    if (this.watch.goesOn()) this.clock.setTimer(() => this.#ask(), 100)
+  #poll(): void {
+    if (this.watch.goesOn()) this.clock.setTimer(() => this.#poll(), 100)
   }
 }
 
@@ -46,7 +46,7 @@ test('requests do not wait while the servers are watched: until some time after 
   expect(watch.ageMs).toBeGreaterThan(9_000)
 })
 
-test('after that, the first request waits until all servers were asked, and so do requests that come meanwhile', async () => {
+test('after that, the first request waits until all servers were polled, and so do requests that come meanwhile', async () => {
   const { clock, watch, looks } = new World()
   await clock.advance(10_000)
   const ended: string[] = []
@@ -60,7 +60,7 @@ test('after that, the first request waits until all servers were asked, and so d
   expect([watch.begin(), watch.ageMs]).toEqual([undefined, 0])
 })
 
-test('watching does not stop while all servers are being asked, however long that takes', async () => {
+test('watching does not stop while all servers are being polled, however long that takes', async () => {
   const { clock, watch } = new World(LOOK_MS / 2)
   await clock.advance(10_000)
   void watch.begin()
@@ -80,7 +80,7 @@ test('watching goes on while something else than requests needs it', async () =>
   expect(world.watch.ageMs).toBeGreaterThan(0)
 })
 
-test('a process that was frozen asks all servers first; the answer of one is not enough', async () => {
+test('a process that was frozen polls all servers first; the answer of one is not enough', async () => {
   const { clock, watch, looks } = new World()
   await clock.advance(500)
   clock.frozenMs = 3_600_000

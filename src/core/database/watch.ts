@@ -22,7 +22,7 @@ export interface WatchOptions {
   /** How long the servers are watched after the last request. Milliseconds. */
   readonly idleAfterMs: number
   /** While the servers are watched, one of them is asked at least this often. Milliseconds. */
-  readonly askedEveryMs: number
+  readonly polledEveryMs: number
   /** Asks every server. Must not reject. */
   readonly look: () => Promise<void>
   /** Whether the servers must be watched for another reason than requests. */
@@ -84,6 +84,6 @@ export class Watch {
   }
 
   #trust(now: number): void {
-    this.#trustedUntil = now + 2 * this.#options.askedEveryMs
+    this.#trustedUntil = now + 2 * this.#options.polledEveryMs
   }
 }

@@ -16,7 +16,7 @@ import { cutOffFrom } from '../position/lineage.js'
 import { MAX_OFFSET, Position } from '../position/position.js'
 import type { Session } from '../session/session.js'
 import { allWrites } from '../token/history.js'
-import { askPrimary, type SettlingContext } from './settle-by-primary.js'
+import { pollPrimary, type SettlingContext } from './settle-by-primary.js'
 
 /** Marks the session's cut-off positions. Returns `undefined` in the normal case. Takes a limited time; never rejects. */
 export function findCutOffWrites(session: Session, context: SettlingContext): Promise<void> | undefined {
@@ -32,7 +32,7 @@ export function findCutOffWrites(session: Session, context: SettlingContext): Pr
       ? cluster.nodes.some(node => node.usable && node.hasApplied(lineage, met))
       : clock.wallNow() - grewAt <= clock.now() - primary.locatedAt
   if (isExplained) return undefined
-  return askPrimary(context, position => {
+  return pollPrimary(context, position => {
     const end = position.offsetIn(lineage)
     if (end === undefined || !isBeyond(met, end)) return undefined
     return session.move(old => {

@@ -59,7 +59,7 @@ export class FailoverRetry {
 
     // A server that shuts down refuses new connections before it ends the old ones.
     if (cluster.primary !== undefined && this.#hasSamePrimary('read')) {
-      await untilAborted(monitor.reconnect() ?? monitor.ask(cluster.primary), signal)
+      await untilAborted(monitor.reconnect() ?? monitor.poll(cluster.primary), signal)
     }
     return !this.#hasSamePrimary('read') && this.waitForPrimary('read', signal)
   }

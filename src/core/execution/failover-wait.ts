@@ -82,7 +82,7 @@ export class FailoverWait {
     const { cluster, monitor } = this.context
     if (this.limitMs === 0 || cluster.primary === undefined || !this.hasPrimaryFor('write')) return
 
-    const poll = monitor.ask(cluster.primary)
+    const poll = monitor.poll(cluster.primary)
     this.confirming = poll
     await poll
     if (this.confirming === poll) this.confirming = undefined

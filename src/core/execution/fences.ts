@@ -60,8 +60,8 @@ export class Fences<L extends Lease, N extends EngineNode<L>> {
    * keeps the position, and the user's next read by the ladder reports the loss.
    */
   onPrimary(session: Session, signal: AbortSignal | undefined): Fence | Promise<Fence> {
-    const asksStore = this.#context.judge.hasSeenFailover || session.needs.request === undefined
-    return asksStore ? this.of(session, undefined, signal, true) : this.#judged(session, undefined, signal, true)
+    const checksStore = this.#context.judge.hasSeenFailover || session.needs.request === undefined
+    return checksStore ? this.of(session, undefined, signal, true) : this.#judged(session, undefined, signal, true)
   }
 
   #judged(session: Session, scopes: readonly ScopeId[] | undefined, signal: AbortSignal | undefined, onPrimary: boolean) {

@@ -38,7 +38,7 @@ describe('no statement is cut when', () => {
     expect([cluster.primary, cuts]).toEqual([undefined, []])
   })
 
-  test('a standby is promoted, and the primary has not been asked since', () => {
+  test('a standby is promoted, and the primary has not been polled since', () => {
     promote('r1', 10)
     expect([cluster.isContested, cuts]).toEqual([true, []])
   })

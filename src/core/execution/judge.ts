@@ -115,12 +115,12 @@ export class Judge {
    */
   findLaterPrimary({ history }: { readonly history: History }): Promise<void> | undefined {
     const { lineage, numbering } = this.#cluster
-    if (numbering !== undefined) return this.#askAgain(history, numbering)
+    if (numbering !== undefined) return this.#findLaterGtidPrimary(history, numbering)
     if (lineage === undefined || !someLineage(history, each => isLater(each, lineage))) return undefined
     return this.#monitor.refresh()
   }
 
-  #askAgain(history: History, numbering: GtidTracker): Promise<void> | undefined {
+  #findLaterGtidPrimary(history: History, numbering: GtidTracker): Promise<void> | undefined {
     const cluster = this.#cluster
     if (!someLineage(history, each => !cluster.isWritten(each))) return undefined
     const position = allWrites(history).join(history.reads)

@@ -75,10 +75,10 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
       }
 
       const node = cluster.primary ?? this.#declared()
-      const asking = this.#isMissing(node) && !hasReconnected ? monitor.reconnect() : undefined
-      if (asking !== undefined) {
+      const reconnecting = this.#isMissing(node) && !hasReconnected ? monitor.reconnect() : undefined
+      if (reconnecting !== undefined) {
         hasReconnected = true
-        await untilAborted(asking, signal)
+        await untilAborted(reconnecting, signal)
         continue
       }
       if (node === undefined) break
@@ -128,7 +128,7 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
    */
   position(signal: AbortSignal | undefined): Promise<Position | undefined> {
     const { cluster, nodes } = this.#context
-    const ask = async ({ lease, node }: NodeLease<L>) => {
+    const queryPosition = async ({ lease, node }: NodeLease<L>) => {
       const use = this.#inFlight.enter(node, lease, false)
       const seen = await nodes
         .get(node)
@@ -142,7 +142,7 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
     }
 
     return untilAborted(
-      this.acquire(signal).then(ask, () => undefined),
+      this.acquire(signal).then(queryPosition, () => undefined),
       signal,
     )
   }

@@ -29,7 +29,7 @@ function open(says: number | undefined = 12) {
   }
 }
 
-test('an uncertain session is settled by the position of the primary, asked for after the doubt', async () => {
+test('an uncertain session is settled by the position of the primary, queried after the in-doubt commit', async () => {
   const { settle, fence, monitor } = open()
   await settle()
   expect(fence()).toEqual({ kind: 'at', lineage: T1, offset: 12n })
@@ -47,7 +47,7 @@ test('it is not settled if another doubt came up meanwhile', async () => {
   monitor.stop()
 })
 
-test('it is not settled if another server became the primary meanwhile, or if there is none to ask', async () => {
+test('it is not settled if another server became the primary meanwhile, or if there is none to query', async () => {
   const { cluster, settle, fence, monitor } = open()
   const settling = settle()
   cluster.appoint(cluster.node('r1'))

@@ -7,7 +7,7 @@
  * primary answers. A replica that has reached the answered position shows the write. So a replica may serve the read.
  *
  * **What it costs.** One position query for all sessions that come together. A session that comes while a query is under
- * way shares the next one (see `Monitor.ask`). If the primary does not answer, the session stays uncertain, and only
+ * way shares the next one (see `Monitor.poll`). If the primary does not answer, the session stays uncertain, and only
  * the primary may serve it.
  */
 
@@ -29,22 +29,22 @@ export interface SettlingContext {
  */
 export function settleByPrimary(session: Session, context: SettlingContext): Promise<void> | undefined {
   const { doubts, expired, history } = session.causal
-  return askPrimary(context, position => {
+  return pollPrimary(context, position => {
     // If only the floor was unknown, the answer is no write of the user, and must stay out of the token.
-    if (expired !== undefined && !history.uncertain) expired.asked = position
+    if (expired !== undefined && !history.uncertain) expired.queriedPosition = position
     else session.settle(position, doubts)
   })
 }
 
 /** Polls the primary, and calls `use` with its position if it answers. Returns `undefined` when there is no primary to ask. */
-export function askPrimary(
+export function pollPrimary(
   { cluster, monitor, clock }: SettlingContext,
   use: (position: Position) => Promise<void> | undefined,
 ): Promise<void> | undefined {
   const { primary } = cluster
   if (primary?.usable !== true || primary.refusal !== undefined) return undefined
   const since = clock.now()
-  return monitor.ask(primary).then(() => {
+  return monitor.poll(primary).then(() => {
     const isAnswered = primary === cluster.primary && primary.locatedAt >= since
     const position = isAnswered ? cluster.polledPosition : undefined
     return position && use(position)

@@ -207,8 +207,8 @@ export function standbysOf(nodes: readonly Node[]): readonly Node[] {
 export function isStillPrimary(own: Claim, promoted: readonly Claim[], nodes: readonly Node[]): boolean | undefined {
   const standbys = standbysOf(nodes)
   if (standbys.length === 0) return false
-  const asked = [...standbys, ...promoted.map(({ node }) => node)]
-  if (asked.some(({ observedAt }) => promoted.some(({ since }) => observedAt < since))) return undefined
+  const involved = [...standbys, ...promoted.map(({ node }) => node)]
+  if (involved.some(({ observedAt }) => promoted.some(({ since }) => observedAt < since))) return undefined
   // Unlike `isFollowed`, this counts only standbys that have answered since the promotion.
   const hasFollower = standbys.some(standby => upstreamOf(standby) === own.lineage)
   return hasFollower && promoted.every(({ decided }) => decided <= own.decided) && witnessAgainst(own, nodes) === undefined

@@ -24,12 +24,12 @@ test('when a decision ends a dispute, the other server is a stray: it does not t
 test.each([
   ['after another promotion: the other server is a stray', 1_100, 'r1'],
   ['only before another promotion: the other server takes over', 900, 'r2'],
-])('a server becomes the primary and dies at once. It had answered %s', (_, askedAt, expected) => {
+])('a server becomes the primary and dies at once. It had answered %s', (_, polledAt, expected) => {
   const cluster = newCluster(2)
   const [p, r1, r2] = [cluster.node('p'), cluster.node('r1'), cluster.node('r2')]
   for (const node of [p, r1, r2]) cluster.observe(node, answer(node === p ? 'primary' : 'replica', 100, 0))
   cluster.observe(r2, answer('primary', 110, 1_000, { epoch: 3 }))
-  cluster.observe(r1, answer('primary', 110, askedAt, { epoch: 2 }))
+  cluster.observe(r1, answer('primary', 110, polledAt, { epoch: 2 }))
   cluster.observe(p, answer('replica', 110, 1_200, { epoch: 2, incarnation: 'life 2' }))
   expect(cluster.primary).toBe(r1)
   fallSilent(cluster, 'r1')

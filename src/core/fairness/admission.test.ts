@@ -26,7 +26,7 @@ function setUp(floodPerSecond = 200) {
     for (const callback of [...due]) if (due.delete(callback)) callback()
   }
   const eve = { connections: 0, open: 0, answered: 0 }
-  const ask = async () => {
+  const request = async () => {
     eve.open++
     await admission.admit({ caller: 'user eve' } as Entrant, undefined, () => new Promise<void>(afterTurn))
     eve.open--
@@ -39,7 +39,7 @@ function setUp(floodPerSecond = 200) {
     eve.answered = 0
     for (const end = now + ms; now < end; endTurn(0.25)) {
       if (now % othersEveryMs === 0) begin(`user ${now}`, 1)
-      while (eve.open < eve.connections) void ask()
+      while (eve.open < eve.connections) void request()
       await new Promise(setImmediate)
     }
     return eve.answered / ms

@@ -5,44 +5,44 @@ import { PoolTurns } from './pool-turns.js'
 /** A pool without a free connection, whose requests the test answers. */
 function fullPool() {
   const clock = new VirtualClock()
-  const asked = new Set<(error: unknown, lease: string) => void>()
+  const requests = new Set<(error: unknown, lease: string) => void>()
   const turns = new PoolTurns<string>(clock, {
     timeoutMs: 100,
     timedOut: () => new Error('late'),
     hasFree: () => false,
     acquire(callback) {
-      asked.add(callback)
-      return () => asked.delete(callback)
+      requests.add(callback)
+      return () => requests.delete(callback)
     },
   })
   const answer = () => {
-    const [first] = asked
-    asked.delete(first!)
+    const [first] = requests
+    requests.delete(first!)
     first!(undefined, 'a connection')
   }
-  return { clock, turns, asked, answer }
+  return { clock, turns, requests, answer }
 }
 
 test("aborted requests leave the line and the pool, and the caller's next request moves up", async () => {
-  const { clock, turns, asked, answer } = fullPool()
+  const { clock, turns, requests, answer } = fullPool()
   const gone = new AbortController()
   const aborted = ['eve', 'eve', undefined].map(caller => turns.acquire(gone.signal, caller).catch(reason => reason))
   const next = turns.acquire(undefined, 'eve')
   gone.abort('gone')
   expect(await Promise.all(aborted)).toEqual(['gone', 'gone', 'gone'])
-  expect([asked.size, turns.waitingCount]).toEqual([1, 0])
+  expect([requests.size, turns.waitingCount]).toEqual([1, 0])
   answer()
-  expect([await next, asked.size, clock.pendingTimers]).toEqual(['a connection', 0, 0])
+  expect([await next, requests.size, clock.pendingTimers]).toEqual(['a connection', 0, 0])
 })
 
 test.each([undefined, 80])('one deadline counts for the wait in the line and the wait in the pool (left: %s)', async leftMs => {
-  const { clock, turns, asked, answer } = fullPool()
+  const { clock, turns, requests, answer } = fullPool()
   void turns.acquire(undefined, 'eve')
   let failure: unknown
   turns.acquire(undefined, 'eve', leftMs).catch(error => (failure = error.message))
   await clock.advance(60)
   answer()
-  expect([failure, asked.size]).toEqual([undefined, 1])
+  expect([failure, requests.size]).toEqual([undefined, 1])
   await clock.advance((leftMs ?? 100) - 60)
-  expect([failure, asked.size]).toEqual(['late', 0])
+  expect([failure, requests.size]).toEqual(['late', 0])
 })

@@ -79,7 +79,7 @@ export class PoolTurns<L> {
       }
       const abort = () => giveUp(signal?.reason)
       const onLate = () => giveUp(this.#pool.timedOut())
-      const ask = (leave?: Leave) => {
+      const request = (leave?: Leave) => {
         leaveLine = undefined
         leavePlace = leave
         // The pool calls the application's listeners. One of them may abort the request before it can be withdrawn.
@@ -90,8 +90,8 @@ export class PoolTurns<L> {
         else signal?.addEventListener('abort', abort)
       }
       if (leftMs !== undefined) timer = this.#clock.setTimer(onLate, leftMs, { keepAlive: true })
-      if (caller === undefined) return ask()
-      leaveLine = this.#queue.join(caller, this.#hasRoom, ask)
+      if (caller === undefined) return request()
+      leaveLine = this.#queue.join(caller, this.#hasRoom, request)
       if (leaveLine === undefined) return
       signal?.addEventListener('abort', abort)
       timer ??= this.#pool.deadline?.(onLate) ?? this.#clock.setTimer(onLate, this.#pool.timeoutMs, { keepAlive: true })

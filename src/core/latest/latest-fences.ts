@@ -77,8 +77,8 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
   }
 
   /** Whether a read waits for the primary's answer. */
-  get isAsking(): boolean {
-    return this.#queries.isAsking
+  get isQuerying(): boolean {
+    return this.#queries.isQuerying
   }
 
   /** Returns the fence, and a promise only if a server must be asked first. Throws as {@link Fences.of} does. */
@@ -111,7 +111,7 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
 
   /** A position that includes every commit that was acknowledged before this call. `undefined`: not known. Never rejects. */
   async position(): Promise<Position | undefined> {
-    const latest = await this.#queries.ask()
+    const latest = await this.#queries.fetch()
     return latest && Position.of(entriesOf(latest))
   }
 
@@ -122,16 +122,16 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
     budgetMs: number,
     signal: AbortSignal | undefined,
     isRecent: boolean,
-    askPatiently?: () => Promise<Position | undefined>,
+    waitForPosition?: () => Promise<Position | undefined>,
   ): Promise<boolean> {
     const { cluster, router, monitor } = this.#context
     const recent = isRecent ? this.#recent?.fence() : undefined
-    const asked = recent && !isOvertaken(recent, cluster, node) ? recent : await untilAborted(this.#queries.ask(), signal)
-    const late = asked === undefined ? await askPatiently?.() : undefined
-    const latest = late?.isZero === false ? splitPosition(late) : asked
+    const fetched = recent && !isOvertaken(recent, cluster, node) ? recent : await untilAborted(this.#queries.fetch(), signal)
+    const late = fetched === undefined ? await waitForPosition?.() : undefined
+    const latest = late?.isZero === false ? splitPosition(late) : fetched
     if (latest === undefined) return false
     const fence = fenceAt(latest, NO_FENCE, false)
-    if (!opens(fence, node) && budgetMs === 0) await untilAborted(monitor.ask(node), signal)
+    if (!opens(fence, node) && budgetMs === 0) await untilAborted(monitor.poll(node), signal)
     else if (!opens(fence, node)) await router.waitingRoom.waitForAll(entriesOf(latest), budgetMs, signal, replicaTarget(node.id))
     return (
       opens(fence, node) &&
@@ -179,12 +179,12 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
     if (own.kind === 'possibly-lost' || (keepsOwn && own.kind === 'primary')) return own
     const { cluster } = this.#context
     if (!cluster.writable) return onPrimary(own, 'no-primary')
-    const unasked = onPrimary(own, 'behind')
-    if (this.#isInVain(ladder, this.#atLeast(read), unasked)) {
-      if (this.#isLogDue && !this.#isInVain(ladder, NO_FENCE, unasked)) void this.#queries.ask()
-      return unasked
+    const withoutQuery = onPrimary(own, 'behind')
+    if (this.#isInVain(ladder, this.#atLeast(read), withoutQuery)) {
+      if (this.#isLogDue && !this.#isInVain(ladder, NO_FENCE, withoutQuery)) void this.#queries.fetch()
+      return withoutQuery
     }
-    return this.#queries.ask().then(latest => {
+    return this.#queries.fetch().then(latest => {
       if (latest === undefined) return onPrimary(own, cluster.writable ? 'uncertain' : 'no-primary')
       // A failover has happened meanwhile. The session's position must stay in the fence, or its loss would not be told.
       const isOfOther = (lineage: string) =>
@@ -208,19 +208,19 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
   }
 
   get #isLogDue(): boolean {
-    const { known, log, askedAt } = this.#queries
-    return known !== undefined && log?.marksFor(known) !== undefined && this.#context.clock.now() - askedAt > FOLLOW_MS
+    const { known, log, queriedAt } = this.#queries
+    return known !== undefined && log?.marksFor(known) !== undefined && this.#context.clock.now() - queriedAt > FOLLOW_MS
   }
 
   /**
    * Whether the primary's answer would change nothing. It would be `atLeast` or later. If even that fence lets no replica
-   * serve, and the same rung decides without a position (`unasked`), the query only costs time.
+   * serve, and the same rung decides without a position (`withoutQuery`), the query only costs time.
    */
-  #isInVain(ladder: Ladder, atLeast: Fence, unasked: Fence): boolean {
+  #isInVain(ladder: Ladder, atLeast: Fence, withoutQuery: Fence): boolean {
     const rung = this.#endWithoutReplica(ladder, atLeast)
     // `sticky()` may pin the read at a later position than `atLeast`, and so keep it from a rung without a guarantee.
     if (rung !== 'replica' && rung?.fenced !== true && ladder.some(({ pins }) => pins)) return false
-    return rung !== 'replica' && rung === this.#endWithoutReplica(ladder, unasked)
+    return rung !== 'replica' && rung === this.#endWithoutReplica(ladder, withoutQuery)
   }
 
   /** The rung that would decide a read with this fence now. `replica`: a replica may serve it. `undefined`: none decides. */

@@ -34,7 +34,7 @@ export class PositionQueries<L extends Lease, N extends EngineNode<L>> {
   /** Reads the log after each answer. `undefined` without the option `latestByTable`. */
   readonly log: LogFollower<L, N> | undefined
   /** When the last query was sent. */
-  askedAt = Number.NEGATIVE_INFINITY
+  queriedAt = Number.NEGATIVE_INFINITY
   /** Called just before each query is sent. The function that it returns gets the position, if the answer counts. */
   onSend: (() => (position: FencePosition, connection: object | undefined) => void) | undefined
   /** Gets the answer to the next query that is sent. */
@@ -61,7 +61,7 @@ export class PositionQueries<L extends Lease, N extends EngineNode<L>> {
   }
 
   /** Whether a query is under way, or about to be sent. */
-  get isAsking(): boolean {
+  get isQuerying(): boolean {
     return this.#sent !== undefined || this.#next !== undefined
   }
 
@@ -69,12 +69,12 @@ export class PositionQueries<L extends Lease, N extends EngineNode<L>> {
    * Resolves to a position that includes every commit that the primary acknowledged before this call. `undefined`: there
    * is no primary, or it did not answer. Every step has a deadline. Never rejects.
    */
-  ask(): Promise<Latest | undefined> {
-    this.#next ??= inBackground(() => this.#askNext())
+  fetch(): Promise<Latest | undefined> {
+    this.#next ??= inBackground(() => this.#fetchNext())
     return this.#next
   }
 
-  async #askNext(): Promise<Latest | undefined> {
+  async #fetchNext(): Promise<Latest | undefined> {
     await this.#afterOthers()
     this.#next = undefined
     this.#sent = this.#send().finally(() => {
@@ -92,7 +92,7 @@ export class PositionQueries<L extends Lease, N extends EngineNode<L>> {
 
   async #send(): Promise<Latest | undefined> {
     const { clock, cluster, monitor, warn } = this.#context
-    this.askedAt = clock.now()
+    this.queriedAt = clock.now()
     const ceiling = this.upcoming
     this.upcoming = {}
     const { primary } = cluster
@@ -125,7 +125,7 @@ export class PositionQueries<L extends Lease, N extends EngineNode<L>> {
   async #polled(primary: Node): Promise<LatestAnswer | undefined> {
     const { clock, cluster, monitor } = this.#context
     const since = clock.now()
-    await monitor.ask(primary)
+    await monitor.poll(primary)
     const seen = monitor.lastAnswerOf(primary)
     return seen !== undefined && seen.sentAt >= since && cluster.writable ? { seen } : undefined
   }

@@ -24,7 +24,7 @@ export class Backlog {
   /** The estimate at the time of the last answer. 0: the replica lacked nothing. */
   ageMs = 0
   #applied: bigint | undefined
-  #askedAt = Number.NEGATIVE_INFINITY
+  #polledAt = Number.NEGATIVE_INFINITY
   /** Since when the replica has lacked a write: as this process has seen it, and by the replica's report. */
   #lacksSince = Number.POSITIVE_INFINITY
   #reportedSince: number | undefined
@@ -35,12 +35,12 @@ export class Backlog {
   note({ sentAt, applied, executed, replayAgeMs }: Observation, progress: readonly Progress[]): void {
     const total = applied ?? [...(executed?.applied.values() ?? [])].reduce((sum, each) => sum + each, 0n)
     const hasAdvanced = total !== this.#applied
-    const passedMs = sentAt - this.#askedAt
+    const passedMs = sentAt - this.#polledAt
     const since = Math.min(...progress.map(([log, offset]) => log.firstTimeAfter(offset) ?? Number.POSITIVE_INFINITY))
     // The log grows coarser with age, and is cleared after an idle time. So the first finding stays.
     this.#lacksSince = hasAdvanced || !Number.isFinite(since) ? since : Math.min(since, this.#lacksSince)
     this.#applied = total
-    this.#askedAt = sentAt
+    this.#polledAt = sentAt
 
     const isInSight = progress.every(([log, offset]) => log.lastTimeAtOrBefore(offset) !== undefined)
     if (isInSight || (hasAdvanced && passedMs >= REPORT_LASTS_MS)) this.#reportedSince = undefined

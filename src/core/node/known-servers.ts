@@ -12,7 +12,7 @@ const CLOSE_PAUSE_MS = 1_000
 
 export interface KnownServer {
   role: Role
-  askedAt: number
+  polledAt: number
   readonly backlog: Backlog
 }
 
@@ -32,16 +32,16 @@ export class KnownServers {
 
   /** The servers that have answered lately. */
   present(now: number): KnownServer[] {
-    return Array.from(this.#byIncarnation.entries(), ([, server]) => server).filter(({ askedAt }) => now - askedAt < PRESENT_MS)
+    return Array.from(this.#byIncarnation.entries(), ([, server]) => server).filter(({ polledAt }) => now - polledAt < PRESENT_MS)
   }
 
   /** Takes in an answer, unless that server has given a later one. Without `progress`, its backlog stays as it was. */
   note(seen: Observation, progress: readonly Progress[] | undefined): void {
     const { incarnation, role, sentAt } = seen
-    const server = this.get(incarnation) ?? { role, askedAt: sentAt, backlog: new Backlog() }
-    if (sentAt < server.askedAt) return
+    const server = this.get(incarnation) ?? { role, polledAt: sentAt, backlog: new Backlog() }
+    if (sentAt < server.polledAt) return
     server.role = role
-    server.askedAt = sentAt
+    server.polledAt = sentAt
     if (progress !== undefined) server.backlog.note(seen, progress)
     this.#byIncarnation.set(incarnation, server)
     const ages = this.present(sentAt).flatMap(each => (each.role === 'replica' ? each.backlog.ageMs : []))

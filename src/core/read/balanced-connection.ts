@@ -18,7 +18,7 @@ import { Reroute } from '../routing/reroute.js'
 import type { Walk } from '../routing/walk.js'
 import { settleWithin } from '../support/settle-within.js'
 
-const ASK_AGAIN_MS = 2_000
+const POLL_EVERY_MS = 2_000
 /** One read opens no more new connections than this. */
 const MAX_CLOSES = 3
 
@@ -28,14 +28,14 @@ type Context<L extends Lease> = Pick<
 >
 
 /** Asks the connection's server for its role and position, if that is due. A rejection has closed the connection. */
-export function askServerIfDue<L extends Lease>(
+export function pollServerIfDue<L extends Lease>(
   { node, lease }: NodeLease<L>,
   { cluster, clock, nodes, pollTimeoutMs }: Context<L>,
   signal: AbortSignal | undefined,
 ): Promise<void> | undefined {
   const server = node.servers.get(lease.incarnation)
   const target = nodes.get(node)
-  if (server === undefined || target === undefined || clock.now() - server.askedAt < ASK_AGAIN_MS) return undefined
+  if (server === undefined || target === undefined || clock.now() - server.polledAt < POLL_EVERY_MS) return undefined
 
   return settleWithin(clock, pollTimeoutMs, () => target.locate(lease), { signal, skipsStandstill: true }).then(settled => {
     if ('value' in settled) return cluster.noteServer(node, settled.value)
@@ -43,7 +43,7 @@ export function askServerIfDue<L extends Lease>(
     target.cut(lease)
     lease.release(true)
     // Behind a pooler, another server may have answered. The read's next connection must not fail for the same reason.
-    server.askedAt = clock.now()
+    server.polledAt = clock.now()
     throw new Reroute('new-incarnation', settled.cause)
   })
 }

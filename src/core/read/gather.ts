@@ -43,7 +43,7 @@ export async function gatherFreshest<L extends Lease>(
   context: GatherContext<L>,
   signal: AbortSignal | undefined,
 ): Promise<NodeLease<L>> {
-  const answers = await ask(step, context, signal)
+  const answers = await queryPositions(step, context, signal)
   publish('tidemark:quorum', () => ({ db: context.cluster.name, size: answers.length }))
 
   const best = freshest(answers, fence, context.cluster)
@@ -53,7 +53,7 @@ export async function gatherFreshest<L extends Lease>(
 }
 
 /** Asks `size` nodes for their positions, and one more for each that fails. Releases connections that open too late. */
-function ask<L extends Lease>(
+function queryPositions<L extends Lease>(
   { candidates, size, timeoutMs }: Gather,
   context: GatherContext<L>,
   signal: AbortSignal | undefined,
@@ -79,12 +79,12 @@ function ask<L extends Lease>(
       signal?.removeEventListener('abort', abort)
     }
 
-    const askNext = (): void => {
+    const queryNext = (): void => {
       if (over.signal.aborted) return
       const node = rest.shift()
       // No node is left to ask, so too few can answer.
       if (node === undefined) fail(new Reroute('unreachable', lastError))
-      else askOne(node, timeoutMs, context, over.signal).then(onAnswer, onError)
+      else queryOne(node, timeoutMs, context, over.signal).then(onAnswer, onError)
     }
     const onAnswer = (answer: Answered<L>) => {
       if (over.signal.aborted) return answer.lease.release()
@@ -95,16 +95,16 @@ function ask<L extends Lease>(
     }
     const onError = (error: unknown) => {
       lastError = error
-      askNext()
+      queryNext()
     }
 
     timer = context.clock.setTimer(() => fail(new Reroute('time-out', lastError)), timeoutMs, { keepAlive: true })
     signal?.addEventListener('abort', abort, { once: true })
-    for (let i = 0; i < size; i++) askNext()
+    for (let i = 0; i < size; i++) queryNext()
   })
 }
 
-async function askOne<L extends Lease>(
+async function queryOne<L extends Lease>(
   node: Node,
   timeoutMs: number,
   { cluster, nodes, clock }: GatherContext<L>,

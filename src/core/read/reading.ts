@@ -55,7 +55,7 @@ import { type Source, sourceOf } from '../session/bookmark.js'
 import { returnController, takeController } from '../support/spare-controllers.js'
 import { untilAborted } from '../support/until-aborted.js'
 import { type Attempt, fenceOfAttempt, mayBeStale, type Pass } from './attempt.js'
-import { askServerIfDue, leaveIfUnfit } from './balanced-connection.js'
+import { leaveIfUnfit, pollServerIfDue } from './balanced-connection.js'
 import { gatherFreshest } from './gather.js'
 import { enterRead, formOf, type ReadAnswer, readFloor } from './read-form.js'
 import { fenceFor, ladderFor, type ReadingParts, requestFor, type WantedRead } from './read-request.js'
@@ -358,11 +358,11 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
   #acquire(attempt: Attempt<L>, node: Node, pool: N, signal: AbortSignal): Promise<L> {
     const { clock, engine, router } = this.#parts.context
     const { walk, stop } = attempt
-    const askedAt = clock.now()
+    const requestedAt = clock.now()
 
     return pool.acquired(undefined, signal, stop.caller, walk.leftMsOn(node)).catch(error => {
       const isBusy = stop.mayMove && !signal.aborted && engine.rerouteReasonOf(error, true) === 'busy'
-      if (isBusy && router.overload.asksAgain(node, askedAt, walk.request.ladder))
+      if (isBusy && router.overload.shouldRetry(node, requestedAt, walk.request.ladder))
         return this.#acquire(attempt, node, pool, signal)
       throw error
     })
@@ -376,7 +376,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
   #keepConnection(attempt: Attempt<L>, connection: NodeLease<L>): Connecting<L> {
     attempt.connection = connection
     if (!connection.node.balanced) return connection
-    return askServerIfDue(connection, this.#parts.context, this.#read.options.signal) ?? connection
+    return pollServerIfDue(connection, this.#parts.context, this.#read.options.signal) ?? connection
   }
 
   /** For a quorum read: asks several nodes for their positions, and keeps the connection of the newest. */

@@ -18,7 +18,7 @@ async function newWorld(config: Partial<SimulatedDatabaseConfig> = { nodes: ALON
   cluster.balance('reader', ['b', 'c'])
   const own = { from: 'web', clock: simulation.clock('web'), secret: 'a secret for simulated tokens', logger: { warn() {} } }
   const db = await during(() => simulatedDatabase(cluster, { ...own, ...config }))
-  const asks = vi.spyOn(db.core.executor.targetOf(db.core.cluster.node('a')), 'latest')
+  const queries = vi.spyOn(db.core.executor.targetOf(db.core.cluster.node('a')), 'latest')
 
   let newest = 0
   const write = () => during(() => db.write([['k', String(++newest)]]))
@@ -39,15 +39,15 @@ async function newWorld(config: Partial<SimulatedDatabaseConfig> = { nodes: ALON
     expect(await read(page, first ?? { ladder: [...singleReplica('a', 0), primary()] })).toMatchObject({ node: 'a', value: 2 })
     return page
   }
-  return { cluster, db, during, pass, asks, write, request, read, pageFromPrimary }
+  return { cluster, db, during, pass, queries, write, request, read, pageFromPrimary }
 }
 
 describe.each([
   ['b', ALONE],
   ['reader', BALANCED],
 ])('a request that has read on the primary, beside %s,', (node, nodes) => {
-  test('stays there, asks for its position at most once, and gets no token for that', async () => {
-    const { db, asks, request, read, write, pageFromPrimary } = await newWorld({ nodes })
+  test('stays there, queries its position at most once, and gets no token for that', async () => {
+    const { db, queries, request, read, write, pageFromPrimary } = await newWorld({ nodes })
     const page = await pageFromPrimary()
 
     for (let value = 2; value < 12; value++) {
@@ -56,13 +56,13 @@ describe.each([
       await write()
     }
 
-    expect(asks.mock.calls.length).toBeLessThanOrEqual(1)
+    expect(queries.mock.calls.length).toBeLessThanOrEqual(1)
     expect([page.changed, page.history]).toEqual([false, db.session().history])
     expect(await read(request(page.token()))).toMatchObject({ node, value: 1 })
   })
 
-  test('returns when the replica has caught up, and then asks no more', async () => {
-    const { cluster, asks, pass, read, write, pageFromPrimary } = await newWorld({ nodes })
+  test('returns when the replica has caught up, and then sends no more position queries', async () => {
+    const { cluster, queries, pass, read, write, pageFromPrimary } = await newWorld({ nodes })
     const page = await pageFromPrimary()
     for (const id of ['b', 'c']) cluster.resumeReplay(id)
     await pass(1_000)
@@ -71,7 +71,7 @@ describe.each([
       expect(await read(page)).toMatchObject({ node })
       await write()
     }
-    expect(asks).toHaveBeenCalledTimes(1)
+    expect(queries).toHaveBeenCalledTimes(1)
   })
 })
 
@@ -93,7 +93,7 @@ test('a long request leaves the primary under steady writes', async () => {
 })
 
 test('a request whose replica fails does not move to an older one', async () => {
-  const { cluster, asks, pass, request, read, write } = await newWorld({})
+  const { cluster, queries, pass, request, read, write } = await newWorld({})
   await write()
   await pass(1_000)
   cluster.pauseReplay('c')
@@ -105,7 +105,7 @@ test('a request whose replica fails does not move to an older one', async () => 
   cluster.crash('b')
 
   expect(await read(page)).toMatchObject({ node: 'a', value: 2 })
-  expect(asks.mock.calls.length).toBeLessThanOrEqual(1)
+  expect(queries.mock.calls.length).toBeLessThanOrEqual(1)
 })
 
 test('between two lagging replicas, a request stays on its own one rather than end up on the primary', async () => {
@@ -127,7 +127,7 @@ test('between two lagging replicas, a request stays on its own one rather than e
 })
 
 test.each([
-  ['its first read has asked for the primary', { ladder: [primary()] }, undefined],
+  ['its first read has requested the primary', { ladder: [primary()] }, undefined],
   ['its first read is scoped', { scope: 'k', ladder: [...singleReplica('a', 0), primary()] }, undefined],
   ['its later read is scoped', undefined, { scope: 'k' }],
   ['the ladder of its later read omits the primary', undefined, { ladder: [replica()] }],
@@ -184,7 +184,7 @@ describe('no read fails for the rule', () => {
 })
 
 test('a dry run predicts the reads that stay on the primary, and those that return', async () => {
-  const { cluster, db, asks, during, pass, request, read, write } = await newWorld({ nodes: ALONE, useReplicas: false })
+  const { cluster, db, queries, during, pass, request, read, write } = await newWorld({ nodes: ALONE, useReplicas: false })
   const author = db.session()
   cluster.delayReplay('b', 2_000)
   await during(() => author.write([['own', '1']]))
@@ -198,5 +198,5 @@ test('a dry run predicts the reads that stay on the primary, and those that retu
   expect(await read(page)).toMatchObject({ reason: 'behind' })
   await pass(3_000)
   expect(await read(page)).toMatchObject({ reason: 'replicas-off' })
-  expect(asks).not.toHaveBeenCalled()
+  expect(queries).not.toHaveBeenCalled()
 })

@@ -40,9 +40,9 @@ interface Parts {
   readonly latest: { readonly callers: Callers }
 }
 
-const ASK_EVERY_MS = 1_000
+const QUERY_EVERY_MS = 1_000
 /** From its second attempt on, a request may wait for a replica. So a short page never waits, and a wait at most doubles the time. */
-const LONG_REQUEST_WAIT_MS = ASK_EVERY_MS
+const LONG_REQUEST_WAIT_MS = QUERY_EVERY_MS
 
 /** With the other reasons, the application's statement, option or method has asked for the primary. */
 const CHOSEN_BY_TIDEMARK: ReadonlySet<PrimaryReason> = new Set([
@@ -92,8 +92,8 @@ export function beginRequestRead(read: WantedRead, { context, latest }: Parts): 
   const bookmark = requestBookmarkOf(read.session, read.options.scopes)
   if (bookmark === undefined) return undefined
 
-  const asksForPrimary = ladderFor(read, context, true).every(({ fallback }) => fallback)
-  return asksForPrimary ? undefined : new RequestRead(context, latest.callers, bookmark, isBoundToRequest(read, context))
+  const isPrimaryOnly = ladderFor(read, context, true).every(({ fallback }) => fallback)
+  return isPrimaryOnly ? undefined : new RequestRead(context, latest.callers, bookmark, isBoundToRequest(read, context))
 }
 
 /** One read of a request. */
@@ -130,7 +130,7 @@ export class RequestRead {
     const needed = neededOn(requestSourceOf(source), this.#read.seen)!
 
     const startedAt = clock.now()
-    await this.#askIfDue(source.node, needed, request.signal)
+    await this.#queryIfDue(source.node, needed, request.signal)
     walk.waitedMs += clock.now() - startedAt
 
     this.ownFence ??= request.fence
@@ -192,7 +192,7 @@ export class RequestRead {
     return this.#standsIn ? answer : this.#callers.stream(this.#read.bookmark, requestSourceOf(source), answer)
   }
 
-  async #askIfDue(replica: Node, ceiling: Ceiling, signal: AbortSignal | undefined): Promise<void> {
+  async #queryIfDue(replica: Node, ceiling: Ceiling, signal: AbortSignal | undefined): Promise<void> {
     const { clock, cluster } = this.#context
     const { bookmark } = this.#read
     if (clock.now() < bookmark.waitsFrom) return
@@ -200,7 +200,7 @@ export class RequestRead {
     const waits = bookmark.waitsFrom > Number.NEGATIVE_INFINITY && !replica.balanced
     const isInVain = !waits && !replica.balanced && cluster.isBehind(replica)
     if (!isInVain) await this.#callers.wait(bookmark, replica, ceiling, signal, waits ? LONG_REQUEST_WAIT_MS : 0)
-    bookmark.waitsFrom = clock.now() + ASK_EVERY_MS
+    bookmark.waitsFrom = clock.now() + QUERY_EVERY_MS
 
     // If the primary has just gone silent, the read must not be sent there.
     const isUnanswered = !isInVain && this.#callers.positionOf(ceiling) === undefined
@@ -210,7 +210,7 @@ export class RequestRead {
   /** Brings `cluster.writable` up to date. */
   async #checkPrimary(signal: AbortSignal | undefined): Promise<void> {
     const { cluster, monitor } = this.#context
-    if (cluster.writable) await untilAborted(monitor.ask(cluster.primary!), signal)
+    if (cluster.writable) await untilAborted(monitor.poll(cluster.primary!), signal)
   }
 
   #join(fence: Fence, ceiling: Ceiling): Fence {

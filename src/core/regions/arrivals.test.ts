@@ -12,7 +12,7 @@ test('a query for arrivals that gets no answer does not stop requests', async ()
   }
   const arrivals = new Arrivals({ arrived }, clock)
   const results: unknown[] = []
-  const ask = () =>
+  const request = () =>
     void arrivals
       .until(
         Position.at('us/1', 5n),
@@ -20,12 +20,12 @@ test('a query for arrivals that gets no answer does not stop requests', async ()
         () => true,
       )
       .then(result => results.push(result))
-  ask()
-  ask()
+  request()
+  request()
   await clock.advance(5_000)
   expect(results).toEqual([undefined, undefined])
   // Later requests ask again.
-  ask()
+  request()
   await clock.advance(5_000)
   expect(internalQueries).toBe(2)
 })

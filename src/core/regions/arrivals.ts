@@ -5,7 +5,7 @@ import { settleWithin } from '../support/settle-within.js'
 import type { Arrived, RegionRows } from './region-rows.js'
 
 /** How often the primary is asked which writes have arrived, while a request waits for them. Milliseconds. */
-const ASK_EVERY_MS = 10
+const QUERY_EVERY_MS = 10
 /**
  * How long to wait until the primary says which writes have arrived. Milliseconds. Without this limit, a lock on the
  * table of positions or a dead connection would stop every user who comes from another region.
@@ -18,7 +18,7 @@ export class Arrivals {
   readonly #clock: Clock
   /** The primary's answers to the internal query for arrived writes, the oldest first. Each one includes the one before. */
   #known: Arrived[] = []
-  #asking: Promise<void> | undefined
+  #querying: Promise<void> | undefined
   /** For each log of another region that a request has waited for in vain: how much of it had arrived then. */
   readonly #inVain = new Map<string, bigint | undefined>()
 
@@ -67,10 +67,10 @@ export class Arrivals {
    */
   async until(remote: Position, present: () => string | undefined, isOver: () => boolean): Promise<Position | undefined> {
     for (;;) {
-      await this.#ask()
+      await this.#query()
       const here = this.find(remote, present())
       if (here !== undefined || isOver()) return here
-      await new Promise<void>(resolve => this.#clock.setTimer(resolve, ASK_EVERY_MS, { keepAlive: true }))
+      await new Promise<void>(resolve => this.#clock.setTimer(resolve, QUERY_EVERY_MS, { keepAlive: true }))
     }
   }
 
@@ -84,13 +84,13 @@ export class Arrivals {
   }
 
   /** Asks the primary which writes have arrived. All waiting requests share one internal query. */
-  #ask(): Promise<void> {
-    this.#asking ??= settleWithin(this.#clock, ANSWER_MS, () => this.#rows.arrived()).then(answer => {
-      this.#asking = undefined
+  #query(): Promise<void> {
+    this.#querying ??= settleWithin(this.#clock, ANSWER_MS, () => this.#rows.arrived()).then(answer => {
+      this.#querying = undefined
       // If the primary did not answer, it is asked again.
       if ('value' in answer) this.#learn(answer.value)
     })
-    return this.#asking
+    return this.#querying
   }
 
   #learn(arrived: Arrived): void {

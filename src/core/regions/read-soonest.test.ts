@@ -18,7 +18,7 @@ async function readWith(
   const other = {
     name: 'us',
     isReachable: true,
-    asked: async () => {},
+    whenPolled: async () => {},
     writes: () => true,
     locate: async () => undefined,
     session: () => {

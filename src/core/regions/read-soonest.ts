@@ -34,7 +34,7 @@ export async function readSoonest<R>({ session, signal: ended, clock, elsewhere,
   const signal = ended === undefined ? isAnswered.signal : AbortSignal.any([ended, isAnswered.signal])
   const token = session.token()
   const readIn = async (other: OtherRegion) => {
-    await other.asked()
+    await other.whenPolled()
     if (!other.isReachable) throw new Error('this region does not respond')
     const own = other.session(token, { user, guarantee, ladder, quiet })
     const result = await there(own, signal)

@@ -27,7 +27,7 @@ test('of two concurrent requests with monotonic reads, the slower one does not t
         name: 'us',
         isReachable: true,
         session: () => session,
-        asked: async () => {},
+        whenPolled: async () => {},
         writes: lineage => !lineage.startsWith(SYSTEM),
         locate: async () => {
           await new Promise<void>(resolve => clock.setTimer(resolve, delays.shift()!))
@@ -59,7 +59,7 @@ test('writes of a removed region are lost only if they had not arrived', async (
         name: 'us',
         isReachable: true,
         session: () => new Session(context, undefined, {}),
-        asked: async () => {},
+        whenPolled: async () => {},
         writes: () => false,
         locate: async () => ({ position: Position.zero, lost: Position.zero }),
       },
@@ -80,7 +80,7 @@ test('writes of a removed region are lost only if they had not arrived', async (
   expect(await neededAfter(600n)).toBe(600n)
 })
 
-test('a token from a region that could not ask this one makes the session ask this primary', async () => {
+test('a token from a region that could not query this one makes the session query this primary', async () => {
   const clock = new VirtualClock()
   const context = { codec: new TokenCodec({ secret: SECRET, clock }), clock, hasRegions: true }
   const there = Position.at('us/1', 900n)
@@ -92,7 +92,7 @@ test('a token from a region that could not ask this one makes the session ask th
         name: 'us',
         isReachable: true,
         session: () => new Session(context, undefined, {}),
-        asked: async () => {},
+        whenPolled: async () => {},
         writes: lineage => lineage === 'us/1',
         locate: async () => ({ position: there, lost: Position.zero }),
       },

@@ -50,7 +50,7 @@ export interface OtherRegion {
   /** Whether its primary has answered lately. */
   readonly isReachable: boolean
   /** Waits until the region has answered once, or has failed to. Needed only after a start or an idle time. */
-  asked(): Promise<void>
+  whenPolled(): Promise<void>
   /** Whether `lineage` is a history of that region. `undefined`: not known, since no server there has answered yet. */
   writes(lineage: string): boolean | undefined
   /**
@@ -149,7 +149,7 @@ export class Regions {
 
   /**
    * The other regions that may have the session's writes which are missing here. After a start or an idle time, only
-   * `asked()` tells whether they can serve its next read.
+   * `whenPolled()` tells whether they can serve its next read.
    */
   elsewhere(session: Session): readonly OtherRegion[] {
     const missing = this.#missing(session)
@@ -169,8 +169,8 @@ export class Regions {
     if (remote.isZero && !isUnsure) return undefined
     const here = this.#arrivals.find(remote, cluster.lineage)
     // An earlier request of the session has asked already. A region still cannot be reached, so the answer would be the same.
-    const isAsked = session.causal.isUnsureOfRemote && session.causal.lacksAbroad && others.some(other => !other.isReachable)
-    if (here !== undefined && isAsked) return undefined
+    const wasQueried = session.causal.isUnsureOfRemote && session.causal.lacksAbroad && others.some(other => !other.isReachable)
+    if (here !== undefined && wasQueried) return undefined
     if (here === undefined || isUnsure) return { remote, isUnsure }
     session.causal.arrived(remote, here, true)
     return undefined
@@ -182,16 +182,16 @@ export class Regions {
     // Most often it is here already, and this process only does not know that yet.
     const atOnce = await this.#arrivals.until(remote, present, () => true)
     if (atOnce !== undefined && !isUnsure) return () => this.#enter(session, remote, atOnce)
-    const responses = await this.#ask(remote, isUnsure)
+    const responses = await this.#queryRegions(remote, isUnsure)
     const { needed, lost, isAll } = responses
-    const askedAt = clock.now()
+    const startedAt = clock.now()
     const isVain = this.#arrivals.standsStill(needed)
     const canArrive = () => isAll && this.#areReachable(needed)
     const limitMs = () => {
       if (isVain && !canArrive()) return 0
       return isVain || !canArrive() ? SHORT_ARRIVAL_MS : ARRIVAL_MS
     }
-    const here = await this.#arrivals.until(needed, present, () => clock.now() - askedAt >= limitMs())
+    const here = await this.#arrivals.until(needed, present, () => clock.now() - startedAt >= limitMs())
     if (here === undefined && !isVain) {
       this.#arrivals.waitedInVain(needed)
       if (canArrive()) this.#warnOfDelay(needed)
@@ -235,9 +235,9 @@ export class Regions {
   }
 
   /** Asks the other regions where a session's writes are now. `isUnsure`: there may be more than `remote`. */
-  async #ask(remote: Position, isUnsure: boolean): Promise<RemoteResponses> {
+  async #queryRegions(remote: Position, isUnsure: boolean): Promise<RemoteResponses> {
     const { others } = this.#options
-    await Promise.all(others.map(other => other.asked()))
+    await Promise.all(others.map(other => other.whenPolled()))
     const answers = await Promise.all(
       others.map(async other => {
         const written = Position.of(remote.entries.filter(({ lineage }) => other.writes(lineage)))

@@ -99,10 +99,10 @@ export class Overload {
     this.#queues.delete(replica)
   }
 
-  /** Whether a watched read asks `replica` again, which has been busy since `askedAt`. A quick refusal is final. */
-  asksAgain(replica: Node, askedAt: number, ladder: Ladder): boolean {
+  /** Whether a watched read asks `replica` again, which has been busy since `requestedAt`. A quick refusal is final. */
+  shouldRetry(replica: Node, requestedAt: number, ladder: Ladder): boolean {
     if (replica.waitLimitMs !== undefined || ladder.at(-1)?.hasDefaultLimits !== true) return false
-    return (this.#queues.get(replica)?.servedAt ?? askedAt) - askedAt > PATIENCE_STEPS * STEP_MS
+    return (this.#queues.get(replica)?.servedAt ?? requestedAt) - requestedAt > PATIENCE_STEPS * STEP_MS
   }
 
   /** Times a read that is sent to `node` now. `left`: the overloaded replica that it has left. Call the result at its end. */

@@ -16,7 +16,7 @@ function step(rung: Quorum, cluster: Cluster, other: Partial<Situation> = {}) {
   const fixed = { now: 10, excluded: undefined, fallbacksInFlight: 0, ownInFlight: 0, pinShare: 0, cached: undefined, turn: 0 }
   return rung.step({ cluster, fence: NO_FENCE, writeQuorum: 2, ...fixed, ...other })
 }
-const asked = (rung: Quorum, cluster: Cluster, other?: Partial<Situation>) => {
+const queried = (rung: Quorum, cluster: Cluster, other?: Partial<Situation>) => {
   const decided = step(rung, cluster, other)
   return decided?.kind === 'gather' ? `${decided.size} of ${ids(decided.candidates)}` : (decided?.kind ?? 'pass')
 }
@@ -66,7 +66,7 @@ describe('w + r > n', () => {
     const cluster = clusterAt(100, 100, 100)
     const refused = step(quorum(2), cluster, { writeQuorum: 1 })
     expect(refused).toMatchObject({ kind: 'refusal', error: { message: expect.stringContaining('1 + 2 is not more than 3') } })
-    expect(asked(quorum(2, { allowPartial: true }), cluster, { writeQuorum: 1 })).toBe('2 of r1,r2,p')
+    expect(queried(quorum(2, { allowPartial: true }), cluster, { writeQuorum: 1 })).toBe('2 of r1,r2,p')
     expect(() => checkQuorums([quorum(1, { allowPartial: true })], undefined, ofSize(3))).not.toThrow()
     expect([quorum().fenced, quorum(2, { allowPartial: true }).fenced]).toEqual([true, false])
   })
@@ -150,13 +150,13 @@ describe('settings that cannot work', () => {
   })
 })
 
-describe('which nodes are asked', () => {
+describe('which nodes are queried', () => {
   test('replicas in turn, then the primary, then nodes that did not answer lately; never one that failed this read', () => {
     const cluster = clusterAt(100, 100, 100)
-    expect([0, 1, 2].map(turn => asked(quorum(), cluster, { turn }))).toEqual(['2 of r1,r2,p', '2 of r1,r2,p', '2 of r2,r1,p'])
-    expect(asked(quorum(), cluster, { excluded: new Set([cluster.node('r1')]) })).toBe('2 of r2,p')
+    expect([0, 1, 2].map(turn => queried(quorum(), cluster, { turn }))).toEqual(['2 of r1,r2,p', '2 of r1,r2,p', '2 of r2,r1,p'])
+    expect(queried(quorum(), cluster, { excluded: new Set([cluster.node('r1')]) })).toBe('2 of r2,p')
     cluster.lose(cluster.node('r1'), { reason: 'cut' })
-    expect(asked(quorum(), cluster)).toBe('2 of r2,p,r1')
+    expect(queried(quorum(), cluster)).toBe('2 of r2,p,r1')
   })
 
   test('the own region first', () => {
@@ -169,22 +169,22 @@ describe('which nodes are asked', () => {
     )
     cluster.observe(cluster.node('p'), answer('primary', 100, 0))
     for (const id of ['us', 'eu']) cluster.observe(cluster.node(id), answer('replica', 100, 0))
-    expect(asked(quorum(), cluster, { turn: 1 })).toBe('2 of eu,us,p')
+    expect(queried(quorum(), cluster, { turn: 1 })).toBe('2 of eu,us,p')
   })
 
   test('not an old primary that came back after a failover', () => {
     const cluster = clusterAt(100, 100, 100)
     promote(cluster, 'r1', answer('primary', 100, 1, { epoch: 2 }))
     cluster.observe(cluster.node('p'), answer('primary', 500, 2))
-    expect(asked(quorum(), cluster)).toBe('2 of r2,r1')
-    expect(asked(quorum(3), cluster)).toBe('pass')
+    expect(queried(quorum(), cluster)).toBe('2 of r2,r1')
+    expect(queried(quorum(3), cluster)).toBe('pass')
   })
 
   test('none, when only the primary may serve', () => {
     const cluster = clusterAt(100, 100, 100)
     const lost: Fence = { kind: 'possibly-lost', position: Position.at(T2, 1n), verdict: 'foreign' }
-    for (const fence of [{ kind: 'primary' } as const, lost]) expect(asked(quorum(), cluster, { fence })).toBe('pass')
-    expect(asked(quorum(), cluster, { fence: at(500) })).toBe('2 of r1,r2,p')
+    for (const fence of [{ kind: 'primary' } as const, lost]) expect(queried(quorum(), cluster, { fence })).toBe('pass')
+    expect(queried(quorum(), cluster, { fence: at(500) })).toBe('2 of r1,r2,p')
   })
 })
 

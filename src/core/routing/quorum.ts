@@ -97,7 +97,7 @@ export function quorum(size: number | 'majority' = 'majority', options: QuorumOp
       if (!allowPartial && writeQuorum + readSize <= nodeCount) {
         return { kind: 'refusal', error: intersectionError(writeQuorum, readSize, nodeCount) }
       }
-      const candidates = inAskingOrder(cluster, excluded, turn)
+      const candidates = inQueryOrder(cluster, excluded, turn)
       if (candidates.length < readSize) return undefined
       return { kind: 'gather', candidates, size: readSize, timeoutMs }
     },
@@ -156,7 +156,7 @@ function intersectionError(w: number, r: number, n: number): ConfigurationError 
  * The nodes in the order in which to ask them: working ones before those that did not answer lately, replicas
  * before the primary, near ones before distant ones. Equal ones take turns.
  */
-function inAskingOrder(cluster: Cluster, excluded: ReadonlySet<Node> | undefined, turn: number): Node[] {
+function inQueryOrder(cluster: Cluster, excluded: ReadonlySet<Node> | undefined, turn: number): Node[] {
   const nodes = cluster.nodes.filter(node => !excluded?.has(node) && (node.usable || !node.reachable))
   const turned = [...nodes.slice(turn % (nodes.length || 1)), ...nodes.slice(0, turn % (nodes.length || 1))]
   const rank = (node: Node) =>

@@ -402,7 +402,7 @@ describe('the outcome admits what was achieved', () => {
     expect(outcome).toEqual(expected({ rung: 'stale', guarantee: 'eventual', stalenessMs: 5 }))
   })
 
-  test('who asked for nothing gets eventual, and who asked for monotonic reads that', async () => {
+  test('a read that requested nothing gets eventual, and one that requested monotonic reads gets those', async () => {
     const bench = new Bench(clusterAt(100, 100))
     expect((await bench.read({ guarantee: undefined })).outcome.guarantee).toBe('eventual')
     expect((await bench.read({ guarantee: 'monotonic-reads' })).outcome.guarantee).toBe('monotonic-reads')
@@ -501,7 +501,7 @@ describe('reroutes', () => {
     expect(bench.tried).toHaveLength(1)
   })
 
-  test('a node in a new life is asked again, if what it said qualifies it', async () => {
+  test('a node in a new incarnation is tried again if its reported position qualifies it', async () => {
     const bench = new Bench(clusterAt(100, 100))
     const once: Attempt<string> = async node => {
       if (bench.tried.length > 1) return node.id

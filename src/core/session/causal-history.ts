@@ -274,7 +274,7 @@ export class CausalHistory {
     const kept = mapHistory(before, old => Position.of(old.entries.filter(entry => !isSettled(entry))))
     this.history = joinHistories({ ...kept, uncertain: before.uncertain && !current }, { ...EMPTY_HISTORY, writes: position })
     if (current) this.isInDoubt = false
-    if (this.expired !== undefined && !position.isZero) this.expired.asked = position
+    if (this.expired !== undefined && !position.isZero) this.expired.queriedPosition = position
 
     const settled = Position.of(allWrites(before).entries.filter(isSettled))
     // If only the floor was unknown, the primary's position is the floor.

@@ -20,7 +20,7 @@ export class ExpiredWrites {
   /** Milliseconds since 1970. Never later than the beginning of the session. */
   readonly before: number
   /** The primary's answer to a query that the session has sent. */
-  asked: Position | undefined
+  queriedPosition: Position | undefined
   readonly #positionAfter: PositionAfter | undefined
   #joined: { readonly of: History; readonly floor: Position | undefined; readonly history: History } | undefined
 
@@ -31,7 +31,7 @@ export class ExpiredWrites {
 
   /** `undefined`: no position is known to include the writes. */
   get floor(): Position | undefined {
-    return this.#positionAfter?.(this.before) ?? this.asked
+    return this.#positionAfter?.(this.before) ?? this.queriedPosition
   }
 
   /** Whether a token with this history makes its reader see the writes, even if that reader knows nothing of the floor. */

@@ -67,17 +67,17 @@ export interface ReadNeeds {
 /** The needs of a read that begins now. `request` is `undefined` for a session that the application has opened itself. */
 export function readNeeds(request: RequestFacts | undefined, session: SessionFacts, read: ReadFacts = {}): ReadNeeds {
   const reason = request && precautionFor(request, session)
-  const asked = read.guarantee ?? (session.hasLateWrites ? 'latest' : session.guarantee)
-  const isByToken = !isTokenless(asked)
+  const requested = read.guarantee ?? (session.hasLateWrites ? 'latest' : session.guarantee)
+  const isByToken = !isTokenless(requested)
   // The application has not asked for a precaution, so its ladder must not fail the read. By `user`, it has asked.
-  const isAskedByUser = reason === 'no-token' && session.hasUser
-  const isUnasked = read.guarantee === undefined && reason !== undefined && !isAskedByUser
+  const isRequestedByUser = reason === 'no-token' && session.hasUser
+  const isImplicit = read.guarantee === undefined && reason !== undefined && !isRequestedByUser
   const isAsWrite = reason === 'may-write' && read.guarantee === undefined && read.ladder === undefined && read.on !== 'replica'
   return {
-    guarantee: reason === 'may-write' || reason === 'outlives-request' ? 'latest' : asked,
+    guarantee: reason === 'may-write' || reason === 'outlives-request' ? 'latest' : requested,
     reason,
-    primary: isAsWrite ? 'only' : isUnasked ? 'last-rung' : 'by-ladder',
-    fallsBack: isUnasked && reason === 'no-token' && !request!.mayWrite && !session.hasWritten,
+    primary: isAsWrite ? 'only' : isImplicit ? 'last-rung' : 'by-ladder',
+    fallsBack: isImplicit && reason === 'no-token' && !request!.mayWrite && !session.hasWritten,
     mayLeaveRegion: isByToken,
   }
 }

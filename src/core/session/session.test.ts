@@ -134,12 +134,12 @@ describe('a session whose user becomes known later', () => {
     expect(identified(doubting).history.uncertain).toBe(true)
   })
 
-  test('asks the token store then, and only once', async () => {
+  test('queries the token store then, and only once', async () => {
     const kept = memoryTokenStore()
     await kept.raise('ann', at(30))
-    const asked: string[] = []
+    const lookups: string[] = []
     const get = (user: string) => {
-      asked.push(user)
+      lookups.push(user)
       return kept.get(user)
     }
     const { session } = bench({ raise: (...args) => kept.raise(...args), get })
@@ -149,7 +149,7 @@ describe('a session whose user becomes known later', () => {
     await late.startLookup()
     expect(written(late)).toBe(`${T1}@30`)
     expect(late.history.uncertain).toBe(false)
-    expect(asked).toEqual(['ann'])
+    expect(lookups).toEqual(['ann'])
   })
 
   test('may change its user, after a login as another one', () => {
@@ -437,12 +437,14 @@ describe('with a token store', () => {
   })
 
   test('the store is not used for sessions without a user', async () => {
-    const asked: string[] = []
-    const { session } = bench(storeOf({ get: async user => void asked.push(user), raise: async user => void asked.push(user) }))
+    const lookups: string[] = []
+    const { session } = bench(
+      storeOf({ get: async user => void lookups.push(user), raise: async user => void lookups.push(user) }),
+    )
     const stranger = session()
     expect(stranger.startLookup()).toBeUndefined()
     expect(stranger.wrote(at(1))).toBeUndefined()
-    expect(asked).toEqual([])
+    expect(lookups).toEqual([])
   })
 
   test('a user that the store does not know is uncertain, also with a token: another device may have written later', async () => {

@@ -175,13 +175,13 @@ describe('marks', () => {
     const history: fc.Arbitrary<History> = fc
       .record({ writes: position, marks, reads: position, uncertain: fc.boolean() })
       .map(({ writes, marks: all, ...rest }) => ({ ...rest, ...boundMarks(writes, all) }))
-    const asked = (each: History) =>
+    const required = (each: History) =>
       [undefined, [0], [1], [2], [3]].map(scopes => neededBy(each, 'read-your-writes', scopes).toString())
     fc.assert(
       fc.property(history, history, history, (a, b, c) => {
         expect(sameHistory(joinHistories(a, b), joinHistories(b, a))).toBe(true)
         expect(sameHistory(joinHistories(a, { ...a }), a)).toBe(true)
-        expect(asked(joinHistories(joinHistories(a, b), c))).toEqual(asked(joinHistories(a, joinHistories(b, c))))
+        expect(required(joinHistories(joinHistories(a, b), c))).toEqual(required(joinHistories(a, joinHistories(b, c))))
       }),
     )
   })

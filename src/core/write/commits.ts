@@ -27,7 +27,7 @@ export interface SentCommit {
 }
 
 /** The pause before a server that gave no position is asked again. Milliseconds. */
-const ASK_AGAIN_MS = 50
+const RETRY_MS = 50
 
 export class Commits<L extends Lease, N extends EngineNode<L>> {
   readonly #context: ExecutionContext<L, N>
@@ -69,7 +69,7 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
     if (node.refusal !== undefined) return undefined
 
     const storeNeedsPosition = acknowledged && lineage !== undefined && session.isStored
-    return storeNeedsPosition ? this.#askAgain(session, node, lineage) : undefined
+    return storeNeedsPosition ? this.#retryPosition(session, node, lineage) : undefined
   }
 
   /** Notes that the primary's log has reached `position`, and has the replicas polled for it. */
@@ -103,7 +103,7 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
    *
    * Never rejects.
    */
-  async #askAgain(session: Session, node: Node, lineage: string): Promise<void> {
+  async #retryPosition(session: Session, node: Node, lineage: string): Promise<void> {
     const { clock } = this.#context
     const until = clock.now() + LOCATE_TIMEOUT_MS
     let position: Position | undefined
@@ -113,7 +113,7 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
         position = await this.#locate(node, lineage).catch(() => undefined)
         if (position?.offsetIn(lineage) !== undefined) return session.wrote(position)
         if (position !== undefined) return session.wrote(position.join(Position.at(lineage, MAX_OFFSET)))
-        await new Promise<void>(resolve => clock.setTimer(resolve, ASK_AGAIN_MS, { keepAlive: true }))
+        await new Promise<void>(resolve => clock.setTimer(resolve, RETRY_MS, { keepAlive: true }))
       }
     })
 

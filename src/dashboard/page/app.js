@@ -315,13 +315,13 @@ setInterval(() => {
 $('#explain').addEventListener('submit', async event => {
   event.preventDefault()
   const form = new FormData(/** @type {HTMLFormElement} */ (event.target))
-  const asked = Object.fromEntries([...form].map(([name, value]) => [name, String(value).trim()]))
+  const input = Object.fromEntries([...form].map(([name, value]) => [name, String(value).trim()]))
   const target = $('#explanation')
   try {
     const response = await fetch('explain', {
       method: 'POST',
       headers: { 'content-type': 'application/json' },
-      body: JSON.stringify(asked),
+      body: JSON.stringify(input),
     })
     const answer = await response.json()
     if (!response.ok) throw new Error(answer.error)

@@ -78,7 +78,7 @@ function authorityOf(config: TidemarkConfig, driver: Driver, clock: Clock, timeo
   return {
     name: id,
     async ask() {
-      const [row] = await onOwnWire(driver, options, clock, timeoutMs, wire => wire.ask(POSITION))
+      const [row] = await onOwnWire(driver, options, clock, timeoutMs, wire => wire.query(POSITION))
       return { name: `the server behind ${id}`, isAt: ({ incarnation }) => incarnation === incarnationOf(row!) }
     },
   }

@@ -41,11 +41,11 @@ export function withRequestedTls(given: PoolOptions, url: string | undefined, co
 }
 
 function requestIn(options: object): string | undefined {
-  const asks = ([name, value]: [string, unknown]) =>
+  const requestsTls = ([name, value]: [string, unknown]) =>
     // An odd name comes from a URL, and may hold any part of it.
     /^[\w.[\]-]+$/.test(name) &&
     (ABOUT_TLS.test(name) ? !NO_REQUEST.test(String(value).trim()) : isObject(value) && 'ssl' in value && Boolean(value.ssl))
-  return Object.entries(options).find(asks)?.[0]
+  return Object.entries(options).find(requestsTls)?.[0]
 }
 
 function requestInUrl(url: string): string | undefined {

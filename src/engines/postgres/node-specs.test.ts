@@ -202,7 +202,7 @@ describe('a request for TLS is obeyed, or refused by name', () => {
     `${PRIMARY}?sslmode=verify-full&sslaccept=strict&channel_binding=require`,
     `${PRIMARY}?application_name=ssl&password=;ssl=1`,
     'postgres://ssl:;tls=1@tls/ssl',
-  ])('%s asks for nothing that it does not get', primary => {
+  ])('%s requests nothing that it does not get', primary => {
     expect(namesOf({ primary })).toHaveLength(1)
   })
 })

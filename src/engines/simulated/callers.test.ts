@@ -33,7 +33,7 @@ async function opened(config: Partial<SimulatedDatabaseConfig> = {}) {
 }
 
 test.each(['commit-wait', 'read-your-writes'] as const)(
-  'with %s, a session stays with its replica, and asks nothing',
+  'with %s, a session stays with its replica, and sends no position query',
   async guarantee => {
     const { db, read } = await opened({ guarantee, commitWaitMs: 10_000 })
     const internalQueries = vi.spyOn(db.core.nodes[0]!, 'latest')

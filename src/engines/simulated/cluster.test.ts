@@ -331,12 +331,12 @@ describe('faults of the network', () => {
     const before = cluster.server('a').wal
     const at = before.lsn(before.insertPosition)
     cluster.delay('a', 'monitor', 300, { oneWay: true })
-    const asked = monitor.request({ kind: 'position' })
-    const askedAt = simulation.now()
+    const request = monitor.request({ kind: 'position' })
+    const sentAt = simulation.now()
     const writer = await open('a')
     await write(writer, '1')
-    expect((await during(() => asked)).applied).toBe(at)
-    expect(simulation.now() - askedAt).toBeGreaterThan(300)
+    expect((await during(() => request)).applied).toBe(at)
+    expect(simulation.now() - sentAt).toBeGreaterThan(300)
     expect(before.lsn(before.insertPosition)).toBeGreaterThan(at)
   })
 

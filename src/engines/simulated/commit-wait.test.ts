@@ -42,7 +42,7 @@ async function opened(config: Partial<SimulatedDatabaseConfig> = {}) {
   return { ...world, clocks, reader, writer, lines, internalQueries, read, write, lag }
 }
 
-test('replicas that lag by 30 ms serve every read, and the primary is asked four times in the bound', async () => {
+test('replicas that lag by 30 ms serve every read, and the primary is queried four times in the bound', async () => {
   const { simulation, pass, internalQueries, read, write, lag } = await opened()
   lag(30)
   await read()
@@ -133,7 +133,7 @@ describe('a known user without a token, while others write steadily', () => {
     expect(await readIn(ann)).toEqual(['own', 'replica'])
   })
 
-  test('still asks the primary once the session or its token relies on tokens', async () => {
+  test('still queries the primary once the session or its token relies on tokens', async () => {
     const { reader, during, readIn, lag, write } = await busy()
     const ann = reader.session(undefined, { user: 'ann' })
     await readIn(ann)
@@ -146,7 +146,7 @@ describe('a known user without a token, while others write steadily', () => {
       expect(await during(() => session.read(['k']))).toMatchObject([{ value: 'from her phone' }])
   })
 
-  test('asks the primary after an in-doubt commit, also in a fork, after a merge and by its token', async () => {
+  test('queries the primary after an in-doubt commit, also in a fork, after a merge and by its token', async () => {
     const { reader, readIn } = await busy()
     const ann = reader.session(undefined, { user: 'ann' })
     ann.causal.doubt()

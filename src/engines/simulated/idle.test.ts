@@ -32,7 +32,7 @@ test('a process that has seen a promotion becomes idle only after the primary ha
   expect(core.isIdle).toBe(true)
 })
 
-test('a waking process asks its authority during the polls, and again if they show a change', async () => {
+test('a waking process queries its authority during the polls, and again if they show a change', async () => {
   let leader = 'a'
   let internalQueries = 0
   const ask = async () => {

@@ -46,11 +46,11 @@ describe('a read with the guarantee latest', () => {
   })
 
   test.each([
-    { useReplicas: false, lagMs: 0, asks: false },
-    { useReplicas: true, lagMs: 5_000, asks: false },
-    { useReplicas: true, lagMs: 300, asks: true },
-  ])('that waits for the primary asks for its position only if a replica may catch up: %j', async situation => {
-    const { useReplicas, lagMs, asks } = situation
+    { useReplicas: false, lagMs: 0, queriesPosition: false },
+    { useReplicas: true, lagMs: 5_000, queriesPosition: false },
+    { useReplicas: true, lagMs: 300, queriesPosition: true },
+  ])('that waits for the primary queries its position only if a replica may catch up: %j', async situation => {
+    const { useReplicas, lagMs, queriesPosition } = situation
     const ladder = [replica(), primary({ maxInFlight: 1 })]
     const { cluster, db, during, pass, writer, read } = await opened({ useReplicas, ladder })
     for (const name of ['b', 'c']) cluster.delayReplay(name, lagMs)
@@ -67,7 +67,7 @@ describe('a read with the guarantee latest', () => {
 
     await during(() => Promise.all(Array.from({ length: 4 }, readThrice)))
 
-    expect(queries.some(query => query.mock.calls.length > 0)).toBe(asks)
+    expect(queries.some(query => query.mock.calls.length > 0)).toBe(queriesPosition)
   })
 
   test('is served by a replica with seconds of lag when the primary is overloaded', async () => {

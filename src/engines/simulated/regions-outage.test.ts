@@ -5,7 +5,7 @@ import { simulatedRegions, twoRegions } from '../../../test/engines/simulated-re
 const ANN = { user: 'ann' }
 const NOT_ARRIVED = { code: 'TIDEMARK_NOT_ARRIVED' }
 
-test('after another region was down for a minute, the process asks it again', async () => {
+test('after another region was down for a minute, the process queries it again', async () => {
   const { eu, us, read, write, pass, cutOff, heal } = await twoRegions()
   await read(eu.session(undefined, ANN), 'k')
   cutOff('us', 'eu')
@@ -21,7 +21,7 @@ test('after another region was down for a minute, the process asks it again', as
   expect(after.lastOutcome).toMatchObject({ guarantee: 'read-your-writes' })
 })
 
-test('a region that was down when it was last asked serves the first read of a write that does not arrive', async () => {
+test('a region that was down when it was last polled serves the first read of a write that does not arrive', async () => {
   const { eu, us, read, write, pass, cutOff, heal, replication } = await twoRegions()
   cutOff('us', 'eu')
   replication['us to eu'].isPaused = true
@@ -47,7 +47,7 @@ test('a region that was never reached delays only the first request', async () =
   for (let i = 0; i < 3; i++) expect(await travel()).toBeLessThan(200)
 })
 
-test('forks of a session do not ask the other regions again', async () => {
+test('forks of a session do not query the other regions again', async () => {
   const { eu, pass, timed } = await twoRegions()
   await pass(5_000)
   const session = eu.session(undefined, ANN)
@@ -55,7 +55,7 @@ test('forks of a session do not ask the other regions again', async () => {
   for (let i = 0; i < 2; i++) expect(await timed(() => session.fork().read(['k']))).toBeLessThan(20)
 })
 
-test('a session asks the other regions if it merges a token for which one could not be asked', async () => {
+test('a session queries the other regions if it merges a token for which one could not be queried', async () => {
   const { open, read, write, pass, cutOff, heal } = simulatedRegions(['eu', 'us', 'ap'])
   const [eu, ap] = [await open('eu'), await open('ap')]
   cutOff('ap', 'eu')

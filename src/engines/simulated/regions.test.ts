@@ -75,7 +75,7 @@ test('a transaction that began without an earlier write says so, although the wr
 })
 
 test.each(['an uncertain token', 'a token that cannot be read'])(
-  'a session that merges %s asks the other regions',
+  'a session that merges %s queries the other regions',
   async kind => {
     const { eu, us, read, write, pass } = await twoRegions()
     await pass(3_000)

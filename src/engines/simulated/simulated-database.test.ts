@@ -180,7 +180,12 @@ describe('a session', () => {
 
   test.each([
     { far: 'asks', heals: true, outcome: { node: 'b', guarantee: 'read-your-writes', possiblyLost: false }, value: '2' },
-    { far: 'asks in vain', heals: false, outcome: { node: 'a', guarantee: 'eventual', possiblyLost: true }, value: '1' },
+    {
+      far: 'gets no response to its poll',
+      heals: false,
+      outcome: { node: 'a', guarantee: 'eventual', possiblyLost: true },
+      value: '1',
+    },
   ])(
     'a write whose answer is lost is looked for in the history that it was sent to, by a router that has not heard of it and $far',
     async ({ heals, outcome, value }) => {
@@ -298,7 +303,7 @@ describe('a session', () => {
     expect([cluster.server('b').data.get('k')?.value, cluster.server('b').backends.size]).toEqual(['new', size])
   })
 
-  test('behind a balanced address, the server is asked for its position before the read takes its snapshot', async () => {
+  test("behind a balanced address, the server's position is queried before the read takes its snapshot", async () => {
     const nodes = [{ id: 'a' }, { id: 'readers', balanced: true }]
     const create = (simulation: Simulation) => {
       const cluster = new SimulatedCluster(simulation, { times: { replayMs: [0.5, 4] } })

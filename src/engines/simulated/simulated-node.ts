@@ -48,8 +48,8 @@ export class SimulatedNode implements EngineNode<SimulatedLease> {
   readonly #pool: ConnectionPool
   #monitor: Known | undefined
   /** The connection for the position queries of the guarantee `latest`. */
-  #asking: Known | undefined
-  #lastAsked: Promise<unknown> = Promise.resolve()
+  #queryConnection: Known | undefined
+  #lastQuery: Promise<unknown> = Promise.resolve()
   #closed = false
 
   constructor(spec: SimulatedNodeSpec, cluster: Cluster, options: SimulatedNodeOptions) {
@@ -103,7 +103,7 @@ export class SimulatedNode implements EngineNode<SimulatedLease> {
 
   latest(timeoutMs: number): Promise<LatestAnswer> {
     const { clock } = this.#options
-    return this.#ask(timeoutMs, async ({ connection, identity }) => {
+    return this.#query(timeoutMs, async ({ connection, identity }) => {
       const sentAt = clock.now()
       const row = await connection.request({ kind: 'latest' })
       return { seen: observationOf(row, identity, sentAt, clock.now()), ended: row.snapshot, connection }
@@ -112,7 +112,7 @@ export class SimulatedNode implements EngineNode<SimulatedLease> {
 
   /** See `EntryBoard.show`. */
   showEntry(text: string, timeoutMs: number): Promise<EntriesAnswer> {
-    return this.#ask(timeoutMs, async ({ connection, identity: { incarnation } }) => ({
+    return this.#query(timeoutMs, async ({ connection, identity: { incarnation } }) => ({
       incarnation,
       connection,
       others: (await connection.request({ kind: 'entries', text })).others,
@@ -122,7 +122,7 @@ export class SimulatedNode implements EngineNode<SimulatedLease> {
   /** See `Engine.readLog`. A transaction has one record here, so none has logged something before its commit. */
   readLog(from: bigint, timeoutMs: number): Promise<LogAnswer> {
     const { clock } = this.#options
-    return this.#ask(timeoutMs, async ({ connection, identity }) => {
+    return this.#query(timeoutMs, async ({ connection, identity }) => {
       const sentAt = clock.now()
       const row = await connection.request({ kind: 'log', from })
       return { seen: observationOf(row, identity, sentAt, clock.now()), records: row.records, to: row.to }
@@ -130,33 +130,33 @@ export class SimulatedNode implements EngineNode<SimulatedLease> {
   }
 
   /** Runs `work` on the connection for the position queries of the guarantee `latest`, after all earlier work. */
-  #ask<T>(timeoutMs: number, work: (known: Known) => Promise<T>): Promise<T> {
-    const answer = this.#lastAsked.then(() => this.#askNow(timeoutMs, work))
-    this.#lastAsked = answer.catch(() => {})
+  #query<T>(timeoutMs: number, work: (known: Known) => Promise<T>): Promise<T> {
+    const answer = this.#lastQuery.then(() => this.#queryNow(timeoutMs, work))
+    this.#lastQuery = answer.catch(() => {})
     return answer
   }
 
-  #askNow<T>(timeoutMs: number, work: (known: Known) => Promise<T>): Promise<T> {
+  #queryNow<T>(timeoutMs: number, work: (known: Known) => Promise<T>): Promise<T> {
     // The server has restarted, or the address leads to another one.
-    if (this.#asking?.identity.incarnation !== this.node.incarnation) this.#stopAsking()
-    const known = this.#asking
+    if (this.#queryConnection?.identity.incarnation !== this.node.incarnation) this.#closeQueryConnection()
+    const known = this.#queryConnection
     const connection = known?.connection ?? this.#open()
     return this.#within(timeoutMs, connection, async () => {
       await connection.opened
       const identity = known?.identity ?? identityOf(await connection.request({ kind: 'check' }))
       if (this.#closed) throw new Error('closed')
-      this.#asking = { connection, identity }
-      return work(this.#asking)
+      this.#queryConnection = { connection, identity }
+      return work(this.#queryConnection)
     })
   }
 
-  #stopAsking(): void {
-    this.#asking?.connection.destroy()
-    this.#asking = undefined
+  #closeQueryConnection(): void {
+    this.#queryConnection?.connection.destroy()
+    this.#queryConnection = undefined
   }
 
   rest(): void {
-    this.#stopAsking()
+    this.#closeQueryConnection()
     this.#monitor?.connection.destroy()
     this.#monitor = undefined
   }
@@ -214,17 +214,17 @@ export class SimulatedNode implements EngineNode<SimulatedLease> {
    */
   history(epoch: number, timeoutMs: number): Promise<readonly OlderEpoch[] | undefined> {
     const connection = this.#open()
-    const asked = this.#within(timeoutMs, connection, async () => {
+    const answer = this.#within(timeoutMs, connection, async () => {
       await connection.opened
       const rows = await connection.request({ kind: 'timeline-history' })
       return rows.timeline === epoch ? olderEpochs(rows) : undefined
     })
-    return asked.catch(() => undefined).finally(() => connection.destroy())
+    return answer.catch(() => undefined).finally(() => connection.destroy())
   }
 
   async close(): Promise<void> {
     this.#closed = true
-    this.#stopAsking()
+    this.#closeQueryConnection()
     this.#monitor?.connection.destroy()
     await this.#pool.close(CLOSE_GRACE_MS)
   }
@@ -241,7 +241,7 @@ export class SimulatedNode implements EngineNode<SimulatedLease> {
     } catch (error) {
       connection.destroy()
       if (this.#monitor?.connection === connection) this.#monitor = undefined
-      if (this.#asking?.connection === connection) this.#asking = undefined
+      if (this.#queryConnection?.connection === connection) this.#queryConnection = undefined
       throw error
     } finally {
       timer.cancel()

@@ -103,16 +103,20 @@ class Running {
     return outcome
   }
 
-  async #send({ lease, node }: Transaction<SimulatedLease>, request: Request, asks: boolean): Promise<StepAnswer<Rows | null>> {
+  async #send(
+    { lease, node }: Transaction<SimulatedLease>,
+    request: Request,
+    needsPosition: boolean,
+  ): Promise<StepAnswer<Rows | null>> {
     const ends = request.kind === 'commit' || request.kind === 'rollback'
     const stop = this.#executor.targetOf(node).watch(lease, this.#options.signal)
     const answering = lease.connection.request(request)
-    const asked = asks ? (ends ? capture(lease) : boundOf(lease)) : undefined
+    const positionQuery = needsPosition ? (ends ? capture(lease) : boundOf(lease)) : undefined
     const { result, error } = await answering.then(
       result => ({ result, error: undefined }),
       (error: unknown) => ({ result: undefined, error }),
     )
-    const position = await asked
+    const position = await positionQuery
     stop()
     this.status = ends ? 'idle' : error === undefined ? 'open' : 'failed'
     const isRefused = error instanceof ServerError

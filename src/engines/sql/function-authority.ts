@@ -2,12 +2,12 @@
 import type { Authority, ChosenServer } from '../../core/cluster/authority.js'
 import { describeValue } from '../../core/support/describe-value.js'
 
-/** `ask` resolves to the name of the node that is the primary. */
-export function functionAuthority(ask: (signal: AbortSignal) => Promise<string | undefined>): Authority {
+/** `findPrimary` resolves to the name of the node that is the primary. */
+export function functionAuthority(findPrimary: (signal: AbortSignal) => Promise<string | undefined>): Authority {
   return {
     name: 'the function given as authority',
     async ask(signal): Promise<ChosenServer> {
-      const name = await ask(signal)
+      const name = await findPrimary(signal)
       if (name === undefined) throw new Error('it returned undefined')
       if (typeof name !== 'string') throw new TypeError(`it returned ${describeValue(name)} instead of the name of a server`)
       return { name: describeValue(name), isAt: ({ id }) => id === name }

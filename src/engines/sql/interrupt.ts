@@ -77,8 +77,8 @@ export class Interrupt<L extends Lease = Lease> {
 
   #cancel(): void {
     // If the server cannot be asked, closing the connection is the only way to stop waiting.
-    const asked = this.#node.cancel(this.#lease).catch(() => this.#cutConnection())
-    this.#cancelling = Promise.all([this.#cancelling, asked])
+    const cancelling = this.#node.cancel(this.#lease).catch(() => this.#cutConnection())
+    this.#cancelling = Promise.all([this.#cancelling, cancelling])
   }
 
   #cutConnection(): void {

@@ -31,7 +31,7 @@ export class PlainTransaction<T extends SqlTypes> {
   /** `undefined`: the statement is no plain BEGIN, or must run on the primary. */
   static of<T extends SqlTypes>(sent: ClientStatement<T>, deferral: BeginDeferral | undefined): PlainTransaction<T> | undefined {
     const { kind, readOnly, modes } = sent.classified.statement
-    if (kind !== 'begin' || readOnly || modes === undefined || asksForPrimary(sent)) return undefined
+    if (kind !== 'begin' || readOnly || modes === undefined || requestsPrimary(sent)) return undefined
     return new PlainTransaction(sent, modes, deferral?.allows(sent.scope, modes) ? deferral : undefined)
   }
 
@@ -57,7 +57,7 @@ export class PlainTransaction<T extends SqlTypes> {
     this.#leading = undefined
     if (modes === undefined) return undefined
     this.#modes = joinModes(this.#modes, modes)
-    if (leading === undefined || leading.length >= MAX_LEADING || asksForPrimary(sent)) return undefined
+    if (leading === undefined || leading.length >= MAX_LEADING || requestsPrimary(sent)) return undefined
     if (suitsStandby(this.#modes)) {
       this.#deferral = undefined
       return leading
@@ -99,6 +99,6 @@ export class PlainTransaction<T extends SqlTypes> {
   }
 }
 
-export function asksForPrimary({ classified, options, scope }: ClientStatement<SqlTypes>): boolean {
+export function requestsPrimary({ classified, options, scope }: ClientStatement<SqlTypes>): boolean {
   return scope === 'primary' || options.on === 'primary' || classified.statement.hint === 'primary'
 }

@@ -46,9 +46,9 @@ const INVITES_TARGET = /^(public$|(s-maxage|max-age)?\W*0*[1-9])/i
 
 /** Changes the response's headers so that no shared cache stores it. */
 export function keepFromSharedCaches(response: HeaderWriter): void {
-  const asked = response.get('Cache-Control')
-  const allowed = withoutSharedCaches(asked)
-  if (allowed !== asked) response.set('Cache-Control', allowed)
+  const requested = response.get('Cache-Control')
+  const allowed = withoutSharedCaches(requested)
+  if (allowed !== requested) response.set('Cache-Control', allowed)
   for (const [name, value] of TARGETED) if (response.get(name) !== null) response.set(name, value)
 }
 

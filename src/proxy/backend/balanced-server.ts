@@ -18,7 +18,7 @@ export class BalancedServer {
   seen: Observation
   readonly #internalQueries: InternalQueries
   readonly #clock: Clock
-  #asking: Promise<void> | undefined
+  #querying: Promise<void> | undefined
   /** A fence that it did not reach in time, and when. */
   #missed: { readonly fence: Fence; readonly at: number } | undefined
 
@@ -33,8 +33,8 @@ export class BalancedServer {
   /** Finds out where a new connection leads. If it rejects, close the connection. */
   static async on(connection: OwnConnection, clock: Clock, timeoutMs: number): Promise<BalancedServer> {
     const sentAt = clock.now()
-    const ask = async (internalQuery: InternalQuery) => (await connection.ask<CheckRow>(internalQuery, timeoutMs))[0]
-    const { row, internalQueries } = await identifyServer(undefined, ask)
+    const query = async (internalQuery: InternalQuery) => (await connection.query<CheckRow>(internalQuery, timeoutMs))[0]
+    const { row, internalQueries } = await identifyServer(undefined, query)
     if (row.pid !== processIdOf(connection.client)) throw new Error('it is a pooler')
     return new BalancedServer(connection, row, internalQueries, sentAt, clock)
   }
@@ -48,12 +48,14 @@ export class BalancedServer {
   }
 
   /** Asks for the position, unless that query is under way. `isPoll`: also for the stored decisions, which renumber timelines. */
-  ask(timeoutMs: number, isPoll = false): Promise<void> {
+  queryPosition(timeoutMs: number, isPoll = false): Promise<void> {
     const { check, position } = this.#internalQueries
-    this.#asking ??= this.#ask(isPoll && this.seen.epoch !== FIRST_EPOCH ? check : position, timeoutMs).finally(() => {
-      this.#asking = undefined
-    })
-    return this.#asking
+    this.#querying ??= this.#queryPosition(isPoll && this.seen.epoch !== FIRST_EPOCH ? check : position, timeoutMs).finally(
+      () => {
+        this.#querying = undefined
+      },
+    )
+    return this.#querying
   }
 
   /** Whether a read has waited for it in vain lately. Further reads then do not wait. */
@@ -69,9 +71,9 @@ export class BalancedServer {
     this.#missed ??= { fence, at: this.#clock.now() }
   }
 
-  async #ask(internalQuery: InternalQuery, timeoutMs: number): Promise<void> {
+  async #queryPosition(internalQuery: InternalQuery, timeoutMs: number): Promise<void> {
     const sentAt = this.#clock.now()
-    const [row] = await this.connection.ask<CheckRow>(internalQuery, timeoutMs)
+    const [row] = await this.connection.query<CheckRow>(internalQuery, timeoutMs)
     learnEpochs(this.identity.incarnation, row!.stored)
     const seen = observationOf(row!, this.identity, sentAt, this.#clock.now())
     // A standby without a WAL receiver tells no timeline. What it has proven stays proven.

@@ -92,20 +92,20 @@ export class Balanced {
         }
         await pause(1)
       }
-      await this.#ask(startedAt, server)
+      await this.#queryPosition(startedAt, server)
     }
   }
 
   /** To be called with each poll of the monitor. */
   poll(): void {
     for (const socket of this.#sockets.keys()) if (socket.isClosed) this.#sockets.delete(socket)
-    for (const [startedAt, server] of this.#servers) void this.#ask(startedAt, server, true)
+    for (const [startedAt, server] of this.#servers) void this.#queryPosition(startedAt, server, true)
   }
 
   /** Runs a quick query on each server that has been found, and resolves to all their rows. */
-  async askEach<R>(text: string): Promise<R[]> {
+  async queryEach<R>(text: string): Promise<R[]> {
     const answers = [...this.#servers].map(([startedAt, { connection }]) =>
-      connection.ask<R>({ text }, this.#parts.pollTimeoutMs).catch(error => {
+      connection.query<R>({ text }, this.#parts.pollTimeoutMs).catch(error => {
         this.#cutIfSilent(startedAt, error)
         throw error
       }),
@@ -125,9 +125,9 @@ export class Balanced {
     return this.#servers.get(startedAt)
   }
 
-  async #ask(startedAt: number, server: BalancedServer, isPoll = false): Promise<void> {
+  async #queryPosition(startedAt: number, server: BalancedServer, isPoll = false): Promise<void> {
     try {
-      await server.ask(this.#parts.pollTimeoutMs, isPoll)
+      await server.queryPosition(this.#parts.pollTimeoutMs, isPoll)
       if (isPoll) this.#parts.cluster.noteServer(this.#parts.node, server.seen)
     } catch (error) {
       this.#failure = describeError(error)

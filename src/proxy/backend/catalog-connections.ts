@@ -9,7 +9,7 @@ import { inDatabase } from '../../engines/postgres/driver/client-config.js'
 import type { Driver } from '../../engines/postgres/driver/driver.js'
 import { OwnConnection, type OwnQueryOptions } from '../../engines/postgres/driver/own-connection.js'
 import { SharedConnection } from '../../engines/postgres/driver/shared-connection.js'
-import type { AskCatalog } from '../../engines/postgres/statement/index.js'
+import type { RunCatalogQuery } from '../../engines/postgres/statement/index.js'
 import type { ProxyDatabase } from './connector.js'
 import type { ProxyNode } from './engine.js'
 
@@ -44,16 +44,22 @@ export class CatalogConnections {
   }
 
   /** Runs a quick query, or rejects at once. `usedAt`: when the database last had a statement. */
-  async ask<R>(name: string, target: ProxyNode, text: string, usedAt: number): Promise<readonly R[]> {
+  async query<R>(name: string, target: ProxyNode, text: string, usedAt: number): Promise<readonly R[]> {
     for (const [each, { connection }] of this.#kept) if (connection.isClosed) this.#kept.delete(each)
     if (this.#kept.get(name)?.target !== target) this.close(name)
     const kept = this.#kept.get(name) ?? this.#open(name, target, usedAt)
     kept.usedAt = usedAt
-    return kept.connection.ask({ text }, TIMEOUT_MS)
+    return kept.connection.query({ text }, TIMEOUT_MS)
   }
 
   /** Runs `work` on the connection for look-ups. */
-  lookUp<T>(name: string, target: ProxyNode, work: (ask: AskCatalog) => Promise<T>, timeoutMs: number, options: OwnQueryOptions) {
+  lookUp<T>(
+    name: string,
+    target: ProxyNode,
+    work: (query: RunCatalogQuery) => Promise<T>,
+    timeoutMs: number,
+    options: OwnQueryOptions,
+  ) {
     const done = this.#lookUps.then(async () => {
       if (this.#shared?.name !== name || this.#shared.target !== target || !this.#shared.connection.isIdle) {
         await this.#shared?.connection.rest()

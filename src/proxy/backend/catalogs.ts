@@ -45,11 +45,11 @@ export class DatabaseCatalog {
     if (name !== undefined) {
       return {
         resetConnections,
-        askMany: (...rest) => this.#connections.lookUp(name, target, ...rest),
-        askBehindMonitor: text => {
+        queryMany: (...rest) => this.#connections.lookUp(name, target, ...rest),
+        queryBehindMonitor: text => {
           if (this.#isUsed) this.#usedAt = this.#database.clock.now()
           this.#isUsed = false
-          return this.#connections.ask(name, target, text, this.#usedAt)
+          return this.#connections.query(name, target, text, this.#usedAt)
         },
       }
     }
@@ -59,8 +59,8 @@ export class DatabaseCatalog {
     }
     return {
       resetConnections,
-      askMany: async (...rest) => own().askMany(...rest),
-      askBehindMonitor: async (...query) => own().askBehindMonitor(...query),
+      queryMany: async (...rest) => own().queryMany(...rest),
+      queryBehindMonitor: async (...query) => own().queryBehindMonitor(...query),
     }
   }
 }

@@ -34,7 +34,7 @@ export class Connector {
   readonly #isStrict: boolean
   readonly #database: ProxyDatabase
   /** The check whether a server takes new connections, while it is under way. */
-  readonly #asking = new Map<Node, Promise<boolean>>()
+  readonly #checking = new Map<Node, Promise<boolean>>()
   readonly #sockets = new Set<ServerConnection>()
   readonly #check: SocketCheck
   readonly #makeRoom: () => Promise<boolean>
@@ -157,13 +157,13 @@ export class Connector {
   /** Whether the server takes new connections. One that shuts down refuses them before it ends the old ones. */
   isUp(node: Node): Promise<boolean> {
     const own = this.#database.executor.context.nodes.get(node)?.own
-    const ask = async () => own?.ask('select', this.timeoutMs).then(Boolean, () => false) ?? false
-    if (!this.#asking.has(node))
-      this.#asking.set(
+    const check = async () => own?.query('select', this.timeoutMs).then(Boolean, () => false) ?? false
+    if (!this.#checking.has(node))
+      this.#checking.set(
         node,
-        ask().finally(() => this.#asking.delete(node)),
+        check().finally(() => this.#checking.delete(node)),
       )
-    return this.#asking.get(node)!
+    return this.#checking.get(node)!
   }
 
   /** A silent server would hold up `work` until the time limit, though another one has taken over. */

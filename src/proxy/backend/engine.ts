@@ -84,8 +84,8 @@ export class ProxyNode implements EngineNode<SocketLease> {
   }
 
   /** Runs a quick query behind the monitor's. Behind a balanced address, it resolves to the rows of all servers. */
-  askQuickly<R>(text: string): Promise<readonly R[]> {
-    return this.balanced?.askEach<R>(text) ?? this.own.askBehindMonitor<R>(text)
+  queryQuickly<R>(text: string): Promise<readonly R[]> {
+    return this.balanced?.queryEach<R>(text) ?? this.own.queryBehindMonitor<R>(text)
   }
 
   /** Opens a further connection like the monitor's. */
@@ -123,7 +123,7 @@ export class ProxyNode implements EngineNode<SocketLease> {
 
   probe(timeoutMs: number): Promise<Observation> {
     this.balanced?.poll()
-    return this.#ask(own => own.probe(timeoutMs))
+    return this.#onOwnNode(own => own.probe(timeoutMs))
   }
 
   latest(timeoutMs: number): Promise<LatestAnswer> {
@@ -162,14 +162,14 @@ export class ProxyNode implements EngineNode<SocketLease> {
   }
 
   /** A poll that fails only because its connection was replaced must not look like an outage. */
-  async #ask<T>(work: (own: PostgresNode) => Promise<T>): Promise<T> {
+  async #onOwnNode<T>(work: (own: PostgresNode) => Promise<T>): Promise<T> {
     const { own } = this
     try {
       return await work(own)
     } catch (error) {
       if (codeOf(error) === NO_SUCH_DATABASE && this.node === this.#cluster.primary) await this.#parts.onDropped()
       if (own === this.own) throw error
-      return this.#ask(work)
+      return this.#onOwnNode(work)
     }
   }
 

@@ -62,7 +62,9 @@ export class GiveWay {
   }
 
   async #look(): Promise<void> {
-    const rows = await this.#primary?.own.askBehindMonitor<{ name: string; locked: boolean }>(this.#query).catch(() => undefined)
+    const rows = await this.#primary?.own
+      .queryBehindMonitor<{ name: string; locked: boolean }>(this.#query)
+      .catch(() => undefined)
     if (rows === undefined) return
     for (const { name, locked } of rows) if (locked) this.#catalogs.connections.close(name)
     const isFree = rows.some(({ name, locked }) => name === this.#catalogs.mainName && !locked)

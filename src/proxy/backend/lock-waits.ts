@@ -9,7 +9,7 @@ import type { Node } from '../../core/node/node.js'
 import { WAITING_FOR_LOCKS } from '../../engines/postgres/send/blocked-reads.js'
 import type { ProxyDatabase } from './connector.js'
 
-const ASK_EVERY_MS = 500
+const QUERY_EVERY_MS = 500
 
 /** The ticket of a read whose answer is not on its way to the client yet. */
 interface Movable {
@@ -28,7 +28,7 @@ export class LockWaits {
   watch(node: Node, earlier: readonly unknown[] = []): void {
     if (this.#watched.has(node)) return
     this.#watched.add(node)
-    this.#database.clock.setTimer(() => void this.#look(node, new Set(earlier)), ASK_EVERY_MS)
+    this.#database.clock.setTimer(() => void this.#look(node, new Set(earlier)), QUERY_EVERY_MS)
   }
 
   async #look(node: Node, earlier: ReadonlySet<unknown>): Promise<void> {
@@ -36,7 +36,7 @@ export class LockWaits {
     const slowReads = () => inFlight.readsOn(node).filter(use => earlier.has(use))
     // Behind a balanced address, an id may be another server's. That costs only a read on the primary.
     const target = slowReads().length > 0 ? context.nodes.get(node) : undefined
-    const waiting = (await target?.askQuickly<{ readonly pid: number }>(WAITING_FOR_LOCKS).catch(() => [])) ?? []
+    const waiting = (await target?.queryQuickly<{ readonly pid: number }>(WAITING_FOR_LOCKS).catch(() => [])) ?? []
     const processIds = waiting.map(({ pid }) => pid)
     for (const { lease } of slowReads()) (lease as Movable).holder?.leaveIfAmong?.(processIds)
     this.#watched.delete(node)

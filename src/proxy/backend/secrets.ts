@@ -32,7 +32,7 @@ export class Secrets {
   }
 
   /** Resolves to the second column of the first row. Waits for a primary, as a login does. One call at a time. */
-  async ask(text: string, user: string): Promise<string | undefined> {
+  async lookUp(text: string, user: string): Promise<string | undefined> {
     const retry = failoverRetryOf(this.#database, this.#timeoutMs)
     for (; ; await pause(RETRY_MS)) {
       await this.#database.wake()
@@ -58,7 +58,7 @@ export class Secrets {
 
   async #rowsOf(query: pg.QueryArrayConfig): Promise<unknown[][]> {
     try {
-      return await this.#connection().ask(query, this.#timeoutMs)
+      return await this.#connection().query(query, this.#timeoutMs)
     } catch (error) {
       const client = LOGIN_REFUSED.has(codeOf(error)) ? await this.#primary?.own.monitorClient() : undefined
       if (client === undefined) throw error

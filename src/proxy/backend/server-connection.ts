@@ -55,7 +55,7 @@ export class ServerConnection implements SocketLease {
   /** Whether a pooler stands before the server. `client/router.ts` has the rule for that. */
   isPooled = false
   status: number = STATUS.idle
-  /** Without one, everything but the answers to {@link ask} is dropped. */
+  /** Without one, everything but the answers to {@link query} is dropped. */
   receiver: Receiver | undefined
   /** Names of statements that are prepared here, and that the client has ended elsewhere. */
   readonly unwanted = new Set<string>()
@@ -117,11 +117,11 @@ export class ServerConnection implements SocketLease {
   }
 
   /** Runs SQL of the proxy's own, and resolves to the rows of all its statements. Only between two requests. */
-  ask(text: string): Promise<(string | null)[][]> {
+  query(text: string): Promise<(string | null)[][]> {
     return this.perform([WireStep.hidden(wire.query(text))])
   }
 
-  /** As {@link ask}, for one request of hidden steps. Rejects with a {@link Refusal} for an error of the server. */
+  /** As {@link query}, for one request of hidden steps. Rejects with a {@link Refusal} for an error of the server. */
   perform(steps: readonly WireStep[]): Promise<(string | null)[][]> {
     return new Promise((resolve, reject) => {
       if (this.isClosed) throw new ConnectionLostError(this.node)

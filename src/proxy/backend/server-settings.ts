@@ -4,7 +4,7 @@ import { SETTABLE_NAMES, shapesAnswers } from '../../engines/postgres/server/set
 import type { ProxyDatabase } from './connector.js'
 
 /** While reads arrive, a server is asked this often. */
-const ASK_EVERY_MS = 400
+const CHECK_EVERY_MS = 400
 /** A read waits for a new answer if the last internal query was sent longer ago. */
 const TRUST_MS = 900
 const MAX_WARNINGS = 100
@@ -15,8 +15,8 @@ interface Reloads {
   loadedAt: string | undefined
   /** Whether the last answer has shown a reload. */
   isRecent: boolean
-  askedAt: number
-  asking: Promise<void> | undefined
+  checkedAt: number
+  checking: Promise<void> | undefined
 }
 
 export class ServerSettings {
@@ -33,7 +33,7 @@ export class ServerSettings {
   names(primary: Node): Promise<readonly string[]> {
     const { incarnation } = primary
     if (this.#names === undefined || this.#names.incarnation !== incarnation) {
-      const list = this.#ask<{ name: string }>(primary, SETTABLE_NAMES).then(rows =>
+      const list = this.#query<{ name: string }>(primary, SETTABLE_NAMES).then(rows =>
         rows.map(row => row.name).filter(shapesAnswers),
       )
       this.#names = { incarnation, list }
@@ -53,12 +53,12 @@ export class ServerSettings {
   refresh(node: Node): Promise<void> | undefined {
     let known = this.#reloads.get(node)
     if (known === undefined) {
-      known = { count: 0, loadedAt: undefined, isRecent: false, askedAt: Number.NEGATIVE_INFINITY, asking: undefined }
+      known = { count: 0, loadedAt: undefined, isRecent: false, checkedAt: Number.NEGATIVE_INFINITY, checking: undefined }
       this.#reloads.set(node, known)
     }
-    const ageMs = this.#database.clock.now() - known.askedAt
-    if (ageMs > ASK_EVERY_MS) known.asking ??= this.#check(node, known)
-    return ageMs > TRUST_MS ? known.asking : undefined
+    const ageMs = this.#database.clock.now() - known.checkedAt
+    if (ageMs > CHECK_EVERY_MS) known.checking ??= this.#check(node, known)
+    return ageMs > TRUST_MS ? known.checking : undefined
   }
 
   /** Writes a line to the log, unless it stands there already. */
@@ -73,18 +73,18 @@ export class ServerSettings {
    * counts once more at the next internal query. One that fails counts, too.
    */
   async #check(node: Node, known: Reloads): Promise<void> {
-    const askedAt = this.#database.clock.now()
-    const loadedAt = await this.#ask<{ at: string }>(node, LOADED_AT).then(
+    const checkedAt = this.#database.clock.now()
+    const loadedAt = await this.#query<{ at: string }>(node, LOADED_AT).then(
       rows => rows.map(row => row.at).join(),
       () => undefined,
     )
     const isNew = loadedAt === undefined || loadedAt !== known.loadedAt
     if (isNew || known.isRecent) known.count++
-    Object.assign(known, { loadedAt, askedAt, isRecent: isNew && known.loadedAt !== undefined, asking: undefined })
+    Object.assign(known, { loadedAt, checkedAt, isRecent: isNew && known.loadedAt !== undefined, checking: undefined })
   }
 
-  async #ask<R>(node: Node, text: string): Promise<readonly R[]> {
+  async #query<R>(node: Node, text: string): Promise<readonly R[]> {
     await this.#database.wake()
-    return this.#database.executor.targetOf(node).askQuickly<R>(text)
+    return this.#database.executor.targetOf(node).queryQuickly<R>(text)
   }
 }

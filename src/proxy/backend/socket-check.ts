@@ -39,7 +39,7 @@ export class SocketCheck {
   async run(connection: ServerConnection, target: ProxyNode, login: Login, suffix: string, signal: AbortSignal): Promise<void> {
     const { node } = target
     const since = this.#database.clock.now()
-    const rows = await untilAborted(connection.ask(CHECK), signal).catch(async error => {
+    const rows = await untilAborted(connection.query(CHECK), signal).catch(async error => {
       if (!(error instanceof Refusal) || node !== this.#database.cluster.primary) throw error
       await untilAborted(this.#findOnPrimary(connection, target), signal)
       this.failed.add(connection)
@@ -75,7 +75,7 @@ export class SocketCheck {
     if (node === cluster.primary && node.usable && isSame()) return
     if (isStandby) this.#noteStart(target, startedAt)
     if (!isSame()) target.renewProbe()
-    await untilAborted(monitor.ask(node), signal)
+    await untilAborted(monitor.poll(node), signal)
     const isFresh = (monitor.lastAnswerOf(node)?.sentAt ?? Number.NEGATIVE_INFINITY) >= since
     if (isFresh && isStandby) this.#noteStart(target, known().startedAt)
     if (!isSame() || (!isFresh && isStandby)) throw new Error(`the monitor is connected to a different server behind ${node.id}`)
@@ -91,10 +91,10 @@ export class SocketCheck {
   /** Without the check, the server's own report and the monitor's list of processes tell where the connection leads. */
   async #findOnPrimary(connection: ServerConnection, target: ProxyNode): Promise<void> {
     const { server } = connection
-    const pidRows = await connection.ask('select pg_catalog.pg_backend_pid()').catch(() => undefined)
+    const pidRows = await connection.query('select pg_catalog.pg_backend_pid()').catch(() => undefined)
     const processId = Number(pidRows?.[0]?.[0] ?? server.processId)
     const text = `select from pg_catalog.pg_stat_get_activity(${processId})`
-    const processes = await target.own.askBehindMonitor(text).catch(() => undefined)
+    const processes = await target.own.queryBehindMonitor(text).catch(() => undefined)
     // If nothing confirms the process id of the login, it may be a pooler's.
     connection.isPooled = processId !== server.processId || (pidRows ?? processes) === undefined
     if (server.parameters.get('in_hot_standby') !== 'on' && processes?.length !== 0) return

@@ -99,7 +99,7 @@ export class ClientSession implements Client, Receiver {
   async open(signal: AbortSignal): Promise<void> {
     try {
       const primary = await this.servers.openPrimary(signal)
-      await untilAborted(this.state.ask(primary, true), signal)
+      await untilAborted(this.state.loadSettings(primary, true), signal)
       if (!['', ...GUARANTEES].includes(this.state.lastValue(GUARANTEE))) throw new Refusal(MISUSES[GUARANTEE])
       for (const [name, value] of primary.server.parameters) this.parameters.set(name, value)
       if (this.context.hasSecret) this.parameters.set(TOKEN, '')

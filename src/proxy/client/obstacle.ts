@@ -132,7 +132,7 @@ function protocolObstacle(step: WireStep, request: Request, prepares: boolean, c
 
 /** An obstacle in the statement itself. */
 function statementObstacle(shape: Shape, { standby, isPending, statement, reason }: Classified): Pending | ToPrimary | undefined {
-  if (shape.asksForServer) return because('primary-only', 'it asks about the server')
+  if (shape.identifiesServer) return because('primary-only', 'it asks about the server')
   if (isPending) return CATALOG_PENDING
   if (standby) return undefined
 

@@ -12,7 +12,7 @@ import { FRONT } from '../wire/index.js'
 import type { Client } from './client.js'
 import { tokensOf } from './local-answer.js'
 import { COMPUTED_NAME, leavesPortal, type Obstacle, readsNoTable } from './obstacle.js'
-import { askedGuarantee } from './read-scope.js'
+import { requestedGuarantee } from './read-scope.js'
 import { CUT_BY_SIZE_WARNING, isCutBySize, type Request } from './request-reader.js'
 
 /** Why the primary runs a request, and what is known of it from an attempt on the replicas. */
@@ -58,7 +58,7 @@ class PrimaryRequest {
 
     const { context, state } = client
     this.#skipsWait = state.settings !== undefined && /^(off|false|no|0)$/.test(state.lastValue(COMMIT_WAIT))
-    this.#guarantee = askedGuarantee(client) === 'latest' ? 'latest' : context.guarantee
+    this.#guarantee = requestedGuarantee(client) === 'latest' ? 'latest' : context.guarantee
     this.#isCutBySize = why.reason === 'not-understood' && isCutBySize(request)
     this.#isCounted = why.isCounted === true
     this.#pins = why.writes === true || leavesPortal(request)

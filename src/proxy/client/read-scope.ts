@@ -6,7 +6,7 @@ import { GUARANTEE } from '../sql/own-settings.js'
 import type { Client } from './client.js'
 
 /** The client's tokens, or else its `tidemark.guarantee`. A `latest` that the client has set includes every token. */
-export function askedGuarantee({ context, state, tokens }: Client): ReadScope {
+export function requestedGuarantee({ context, state, tokens }: Client): ReadScope {
   const own = state.lastValue(GUARANTEE)
   if (own === 'latest') return own
   const named = own || context.guarantee
@@ -18,17 +18,17 @@ export function askedGuarantee({ context, state, tokens }: Client): ReadScope {
  * write. Its read takes the way of `latest`, which finds that out and tells the client.
  */
 export function readsAsWrite(client: Client): boolean {
-  const asked = askedGuarantee(client)
-  if (typeof asked !== 'object' || asked.needsOf().primary !== 'only') return false
-  return !someLineage(asked.history, lineage => !isPresent(lineage, client.context.database.cluster))
+  const requested = requestedGuarantee(client)
+  if (typeof requested !== 'object' || requested.needsOf().primary !== 'only') return false
+  return !someLineage(requested.history, lineage => !isPresent(lineage, client.context.database.cluster))
 }
 
 /** What the client has asked for, or more if its transaction needs more. */
 export function scopeOf(client: Client): ReadScope {
   const { context, transaction } = client
-  const asked = askedGuarantee(client)
-  if (!transaction.mayWrite) return asked
-  if (typeof asked === 'object' && asked.needsOf().guarantee === 'latest') return asked
+  const requested = requestedGuarantee(client)
+  if (!transaction.mayWrite) return requested
+  if (typeof requested === 'object' && requested.needsOf().guarantee === 'latest') return requested
   // A transaction must not write by what it has read from an old state. A token's writes may not have waited.
-  return asked === 'eventual' ? context.guarantee : typeof asked === 'object' ? 'latest' : asked
+  return requested === 'eventual' ? context.guarantee : typeof requested === 'object' ? 'latest' : requested
 }

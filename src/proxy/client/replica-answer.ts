@@ -69,7 +69,7 @@ export class ReplicaAnswer implements Receiver {
   }
 
   /** Sends the request. */
-  ask(): void {
+  send(): void {
     const { connection } = this
     const { request } = this.#reader
     connection.receiver = this

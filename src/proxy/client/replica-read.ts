@@ -26,7 +26,7 @@ import type { Client } from './client.js'
 import { because, tablesOf } from './obstacle.js'
 import { onlyPrepares } from './preparation.js'
 import { type Fallback, startsStatement } from './primary-request.js'
-import { askedGuarantee, scopeOf } from './read-scope.js'
+import { requestedGuarantee, scopeOf } from './read-scope.js'
 import { ReplicaAnswer } from './replica-answer.js'
 import { OtherSettingsError } from './replica-settings.js'
 import type { Request } from './request-reader.js'
@@ -216,7 +216,7 @@ export class ReplicaRead {
     this.#checked = checked
     this.#onAnswered = this.#reading.time()
     this.#answer = new ReplicaAnswer(this, connection)
-    this.#answer.ask()
+    this.#answer.send()
   }
 
   #judge(answer: ReplicaAnswer): void {
@@ -294,7 +294,7 @@ export class ReplicaRead {
   }
 
   #fallback(outcome: Outcome | undefined): Fallback {
-    const isStricter = this.#scope !== askedGuarantee(this.client)
+    const isStricter = this.#scope !== requestedGuarantee(this.client)
     const { reason, words } = because(outcome?.reason ?? 'no-replica')
     const note = isStricter && reason === 'behind' ? ', since its transaction needs a stronger guarantee than the client' : ''
     const isCounted = outcome !== undefined

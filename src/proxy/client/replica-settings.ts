@@ -1,7 +1,7 @@
 /** Keeps a replica's session at the values of the primary's session, for every setting that a read can depend on. */
 import type { ServerConnection } from '../backend/server-connection.js'
 import { Refusal } from '../wire/index.js'
-import { askDefaults, askValues, assignments, type Settings } from './settings.js'
+import { assignments, queryDefaults, queryValues, type Settings } from './settings.js'
 
 /** How long the same values are not tried again after the replica has refused them. */
 const REFUSED_MS = 5_000
@@ -43,7 +43,7 @@ export class ReplicaSettings {
     this.#equals = undefined
     const all = [...new Set([...settings.general, ...names])]
     const unknown = all.filter(name => !this.#values.has(name))
-    if (unknown.length > 0) for (const entry of await askValues(this.#connection, unknown)) this.#values.set(...entry)
+    if (unknown.length > 0) for (const entry of await queryValues(this.#connection, unknown)) this.#values.set(...entry)
     const different = all.filter(name => this.#differs(name, settings))
     if (different.length === 0) return
     const values = JSON.stringify(different.map(name => [name, settings.values.get(name)]))
@@ -63,11 +63,11 @@ export class ReplicaSettings {
    */
   async #give(different: readonly string[], { values }: Settings): Promise<void> {
     const surplus = different.filter(name => values.get(name) === null && !this.#given.has(name))
-    const defaults = surplus.length === 0 ? [] : await askDefaults(this.#connection, surplus)
+    const defaults = surplus.length === 0 ? [] : await queryDefaults(this.#connection, surplus)
     if (defaults.length < surplus.length) throw new OtherSettingsError('only the replica has such a setting')
     for (const name of defaults) this.#values.set(name, null)
     const names = different.filter(name => !defaults.includes(name))
-    if (names.length > 0) await this.#connection.ask(assignments(names, values, this.#values))
+    if (names.length > 0) await this.#connection.query(assignments(names, values, this.#values))
     for (const name of names) {
       this.#values.set(name, values.get(name) ?? null)
       this.#given.add(name)

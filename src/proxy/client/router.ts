@@ -26,7 +26,7 @@ import { answerTo, leadingStatement, type Result, runLocally } from './local-ans
 import { because, chooseDestination, type Destination, type Obstacle, type Pending, type ToReplica } from './obstacle.js'
 import { onlyCloses, onlyPrepares, preparingSteps, withSync } from './preparation.js'
 import { type Fallback, noteOnPrimary, startsStatement } from './primary-request.js'
-import { askedGuarantee } from './read-scope.js'
+import { requestedGuarantee } from './read-scope.js'
 import { type ReadEnd, ReplicaRead } from './replica-read.js'
 import type { Request } from './request-reader.js'
 
@@ -201,7 +201,7 @@ export class Router {
     // Only the primary knows whether the session, with its locks, has lived to the end of the transaction. A Sync is the
     // cheapest way to ask. Except with `latest`, the proxy asks only for a session that may have locks.
     const isEnd = result.tag === 'COMMIT' || result.tag === 'ROLLBACK'
-    const isConfirmed = isEnd && (askedGuarantee(client) === 'latest' || state.hasUnlisted)
+    const isConfirmed = isEnd && (requestedGuarantee(client) === 'latest' || state.hasUnlisted)
     if (isWhole && !isConfirmed) return this.#finish(answers)
 
     output.write(Buffer.concat(answers))
@@ -337,7 +337,7 @@ export class Router {
 
     // With the search path, a name may turn out to read further settings.
     for (let round = 0; round < 2 && found.kind === 'replica' && state.settings === undefined; round++) {
-      await state.ask(primary)
+      await state.loadSettings(primary)
       found = chooseDestination(request, this.#client)
     }
     return found
@@ -364,15 +364,15 @@ export class Router {
     const catchesUp = statements.isAhead && !discards && primary.status === STATUS.idle && !primary.expected.isOpen
     if (catchesUp && !primary.isQuiet) return request
 
-    const asksForSettings = this.#needsCommitWaitSetting(request, primary)
-    const needsSetup = asksForSettings || catchesUp || transaction.isAhead
+    const loadsSettings = this.#needsCommitWaitSetting(request, primary)
+    const needsSetup = loadsSettings || catchesUp || transaction.isAhead
     if (primary.expected.isOpen || !needsSetup) return this.#send(request, primary, why)
 
     this.#current = 'waiting'
     const setUp = async () => {
       if (catchesUp) await statements.handOver(primary)
       if (transaction.isAhead) await transaction.handOver(primary, request)
-      if (asksForSettings) await state.ask(primary)
+      if (loadsSettings) await state.loadSettings(primary)
     }
     const resume = (error: unknown) => this.#afterWait(request, primary, error, () => this.#send(request, primary, why))
     return setUp().then(resume, resume)
@@ -385,8 +385,8 @@ export class Router {
       context.database.executor.commitWait !== undefined && state.uses(COMMIT_WAIT) && state.settings === undefined
     if (!mayHaveChanged) return false
 
-    const canAsk = primary.isQuiet && this.#client.status !== STATUS.failed
-    return canAsk && request.some(({ shape }) => shape?.hasRows && !shape.pins && !shape.controls)
+    const canQuery = primary.isQuiet && this.#client.status !== STATUS.failed
+    return canQuery && request.some(({ shape }) => shape?.hasRows && !shape.pins && !shape.controls)
   }
 
   #send(request: Request, primary: ServerConnection, why: Fallback): undefined {

@@ -21,13 +21,13 @@ import type { Shape } from '../sql/shape.js'
 import { Refusal, STATUS } from '../wire/index.js'
 import { EarlierAnswers } from './earlier-answers.js'
 import {
-  askSettings,
   assignments,
   IDENTITY,
   ISOLATION,
   isPlainName,
   LOGIN_DEFAULTS,
   OTHER_DIALECT,
+  querySettings,
   REPORTED_DIALECT,
   type Settings,
 } from './settings.js'
@@ -76,7 +76,7 @@ export class SessionState {
     this.#codeChanges = catalog.codeChanges
   }
 
-  /** The present values. `undefined`: {@link ask} must come before a read on a replica. */
+  /** The present values. `undefined`: {@link loadSettings} must come before a read on a replica. */
   get settings(): Settings | undefined {
     this.#review()
     if (this.#local !== undefined) return this.#local === 'stale' ? undefined : this.#local
@@ -193,23 +193,23 @@ export class SessionState {
    * Asks the primary's session for the values. If that fails, {@link settings} stays `undefined`. Rejects only if the
    * failure has aborted the client's transaction, or if the connection is lost.
    */
-  async ask(primary: ServerConnection, isLogin = false): Promise<void> {
+  async loadSettings(primary: ServerConnection, isLogin = false): Promise<void> {
     const { database, serverSettings } = this.#context
     this.#isPooled = primary.isPooled
     if (primary.isPooled || database.clock.now() < this.#retryAt) return
     const isLocal = primary.status !== STATUS.idle
-    const ask = (text: string) => primary.ask(isLocal ? `savepoint tidemark;${text};release tidemark` : text)
+    const query = (text: string) => primary.query(isLocal ? `savepoint tidemark;${text};release tidemark` : text)
     try {
       const general = [...new Set([...(await serverSettings.names(primary.node)), ...this.#setNames])]
       const more = isLogin ? `${LOGIN_DEFAULTS}, ${declaration(this.#context)}` : undefined
-      const [settings, loginDefaults] = await askSettings(ask, general, [...this.#readNames], more)
+      const [settings, loginDefaults] = await querySettings(query, general, [...this.#readNames], more)
       if (isLogin) this.#loginDefaults = loginDefaults
       if (!isLocal) this.earlier.add(settings)
       this.#enter(settings, isLocal)
     } catch (error) {
       if (primary.isClosed) throw error
       if (primary.status === STATUS.failed) {
-        await primary.ask('rollback to tidemark;release tidemark').catch(() => Promise.reject(error))
+        await primary.query('rollback to tidemark;release tidemark').catch(() => Promise.reject(error))
       }
       // A cancel request or a time-out says nothing about the next try.
       if (error instanceof Refusal && error.code === '57014') return
@@ -233,20 +233,20 @@ export class SessionState {
   async restore(primary: ServerConnection): Promise<boolean> {
     for (const text of this.#suspects) await this.catalog.classifier.ready(text, () => true)
     if (!this.isPortable || this.#suspects.size > 0) return false
-    if (this.#isPooled) return this.ask(primary, true).then(() => true)
+    if (this.#isPooled) return this.loadSettings(primary, true).then(() => true)
     const [lost, defaults] = [this.#session!.values, this.#loginDefaults]
     this.#session = undefined
     this.earlier.clear()
-    await this.ask(primary, true)
+    await this.loadSettings(primary, true)
     const fresh = (this.#session as Settings | undefined)?.values
     if (fresh === undefined || defaults == null || defaults !== this.#loginDefaults) return false
     const own = [...new Set([...this.#setNames, ...this.#readNames])]
     const differs = (name: string) => lost.has(name) && lost.get(name) !== fresh.get(name)
     const names = own.filter(name => differs(name) || (this.#overrides.has(name) && lost.get(name) != null))
     if (names.some(name => lost.get(name) === null)) return false
-    if (names.length > 0) await primary.ask(assignments(names, lost, fresh))
+    if (names.length > 0) await primary.query(assignments(names, lost, fresh))
     this.#session = { ...this.#session!, values: lost }
-    await this.ask(primary)
+    await this.loadSettings(primary)
     return this.settings !== undefined
   }
 

@@ -70,22 +70,22 @@ export const LOGIN_DEFAULTS = `case when not exists (select from pg_catalog.pg_e
   and s.setdatabase ${IS} any (array[0, (select oid from pg_catalog.pg_database where datname ${IS} pg_catalog.current_database())]::pg_catalog.oid[])
   order by s.setdatabase, s.setrole)::pg_catalog.text end`
 
-type Ask = (text: string) => Promise<(string | null)[][]>
+type RunQuery = (text: string) => Promise<(string | null)[][]>
 
 /**
  * One statement, which scans no view. `more`: other expressions to compute in it; the first one's value is returned.
  * Rejects if the server refuses, or does not answer.
  */
-export async function askSettings(
-  ask: Ask,
+export async function querySettings(
+  query: RunQuery,
   general: readonly string[],
   others: readonly string[],
   more?: string,
 ): Promise<[Settings, string | null | undefined]> {
   const names = [...general, ...others]
-  const [row] = await ask(`select ${asHexJson(valuesOf(names), ...SESSION)}${more === undefined ? '' : `, ${more}`}`)
+  const [row] = await query(`select ${asHexJson(valuesOf(names), ...SESSION)}${more === undefined ? '' : `, ${more}`}`)
   const [list, path, isolation, temporarySchema, inSession, inTransaction] = fromHexJson(row![0])
-  const hasTemporary = temporarySchema !== 0 && (await ask(HAS_TEMPORARY)).length > 0
+  const hasTemporary = temporarySchema !== 0 && (await query(HAS_TEMPORARY)).length > 0
   const idleTimeouts = { sessionMs: msOf(inSession), transactionMs: msOf(inTransaction) }
   // A replica runs each read as a transaction of its own.
   return [
@@ -94,14 +94,14 @@ export async function askSettings(
   ]
 }
 
-export async function askValues(connection: ServerConnection, names: readonly string[]): Promise<Values> {
-  const [row] = await connection.ask(`select ${asHexJson(valuesOf(names))}`)
+export async function queryValues(connection: ServerConnection, names: readonly string[]): Promise<Values> {
+  const [row] = await connection.query(`select ${asHexJson(valuesOf(names))}`)
   return zipped(names, fromHexJson(row![0])[0])
 }
 
 /** Those of the names that `pg_settings` lists with their default. They belong to an extension that the session has loaded. */
-export async function askDefaults(connection: ServerConnection, names: readonly string[]): Promise<string[]> {
-  const rows = await connection.ask(`select pg_catalog.lower(name) from pg_catalog.pg_settings
+export async function queryDefaults(connection: ServerConnection, names: readonly string[]): Promise<string[]> {
+  const rows = await connection.query(`select pg_catalog.lower(name) from pg_catalog.pg_settings
     where pg_catalog.lower(name) ${IS} any (${textArray(names)}) and source ${IS} 'default'`)
   return rows.map(([name]) => name!)
 }

@@ -105,12 +105,12 @@ export class Transaction {
     this.#portal = undefined
     if (this.phase === 'failed') {
       // One that the client can only roll back needs none of its modes.
-      await primary.ask(`${primary.status === STATUS.idle ? 'begin;' : ''}${FAIL}`).catch(error => {
+      await primary.query(`${primary.status === STATUS.idle ? 'begin;' : ''}${FAIL}`).catch(error => {
         if (primary.status !== STATUS.failed) throw error
       })
       return this.leave()
     }
-    if (this.phase === 'deferred') await primary.ask(this.#begin + (this.#hasRead ? AFTER_READS : ''))
+    if (this.phase === 'deferred') await primary.query(this.#begin + (this.#hasRead ? AFTER_READS : ''))
     this.phase = 'movable'
     const next = request.find(({ type, portal }) => portal === '' || type === FRONT.query)?.type
     if (portal === undefined || next === FRONT.bind || next === FRONT.query) return

@@ -16,18 +16,18 @@ const QUIET_MS = 10_000
 const FAILED = new Refusal({ code: '57P03', message: 'the proxy cannot look up users', hint: "See the proxy's log." })
 
 export class AuthQuery {
-  readonly #ask: (user: string) => Promise<string | undefined>
+  readonly #querySecret: (user: string) => Promise<string | undefined>
   readonly #warn: (message: string) => void
   readonly #secrets = new LRUCache<string, string>({ max: MAX_USERS })
-  readonly #askedAt = new LRUCache<string, number>({ max: MAX_RECENT })
+  readonly #queriedAt = new LRUCache<string, number>({ max: MAX_RECENT })
   /** By address, for a second after its first failure. */
   readonly #failures = new LRUCache<string, number>({ max: MAX_RECENT, ttl: 1_000, noUpdateTTL: true })
   #queue: Promise<unknown> = Promise.resolve()
   #failedAt = Number.NEGATIVE_INFINITY
   #quietUntil = 0
 
-  constructor(ask: (user: string) => Promise<string | undefined>, warn: (message: string) => void) {
-    this.#ask = ask
+  constructor(querySecret: (user: string) => Promise<string | undefined>, warn: (message: string) => void) {
+    this.#querySecret = querySecret
     this.#warn = warn
   }
 
@@ -39,7 +39,7 @@ export class AuthQuery {
     const arrivedAt = performance.now()
     const secret = this.#queue.then(async () => {
       if (this.#failedAt > arrivedAt) throw FAILED
-      const isFresh = (this.#askedAt.get(name) ?? 0) > arrivedAt
+      const isFresh = (this.#queriedAt.get(name) ?? 0) > arrivedAt
       const isFlood = (this.#failures.get(address) ?? 0) >= FAILURES_PER_SECOND
       if (!isFresh && !isFlood && !signal.aborted) await this.#lookUp(name)
       return this.#secrets.get(name)
@@ -54,10 +54,10 @@ export class AuthQuery {
   }
 
   async #lookUp(name: string): Promise<void> {
-    const askedAt = performance.now()
+    const queriedAt = performance.now()
     try {
-      const secret = await this.#ask(name)
-      this.#askedAt.set(name, askedAt)
+      const secret = await this.#querySecret(name)
+      this.#queriedAt.set(name, queriedAt)
       if (secret) this.#secrets.set(name, secret)
       else this.#secrets.delete(name)
     } catch (error) {

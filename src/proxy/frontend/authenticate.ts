@@ -21,7 +21,7 @@ export async function authenticate(talk: Conversation, account: Account, binding
   return account.method === 'md5' ? byMd5(talk, account.md5) : byScram(talk, account, binding)
 }
 
-async function ask(talk: Conversation, kind: number, data: string): Promise<Fields> {
+async function exchange(talk: Conversation, kind: number, data: string): Promise<Fields> {
   talk.send(authentication(kind, data))
   const message = await talk.next()
   if (message[0] !== FRONT.password) throw new ProtocolError(`expected password response, got message type ${message[0]}`)
@@ -30,13 +30,13 @@ async function ask(talk: Conversation, kind: number, data: string): Promise<Fiel
 
 async function byMd5(talk: Conversation, md5: string): Promise<Credential | undefined> {
   const salt = randomBytes(4).toString('latin1')
-  const answer = (await ask(talk, AUTH.md5, salt)).string()
+  const answer = (await exchange(talk, AUTH.md5, salt)).string()
   return scram.isSame(Buffer.from(answer), Buffer.from(`md5${scram.md5(md5 + salt)}`)) ? { md5 } : undefined
 }
 
 async function byScram(talk: Conversation, account: Account & { method: 'scram' }, binding: Buffer | undefined) {
   const offered = binding === undefined ? [scram.SCRAM] : [scram.SCRAM_PLUS, scram.SCRAM]
-  const initial = await ask(talk, AUTH.sasl, `${offered.join('\0')}\0\0`)
+  const initial = await exchange(talk, AUTH.sasl, `${offered.join('\0')}\0\0`)
   const mechanism = initial.string()
   if (!offered.includes(mechanism)) throw new ProtocolError('client selected an invalid SASL authentication mechanism')
   const [, header, first, nonce] = FIRST.exec(initial.text(initial.int32())) ?? []
@@ -46,7 +46,7 @@ async function byScram(talk: Conversation, account: Account & { method: 'scram' 
 
   const joined = nonce + scram.nonce()
   const challenge = `r=${joined},s=${account.salt},i=${account.iterations}`
-  const [, final, channel, echoed, proof] = FINAL.exec((await ask(talk, AUTH.saslContinue, challenge)).text()) ?? []
+  const [, final, channel, echoed, proof] = FINAL.exec((await exchange(talk, AUTH.saslContinue, challenge)).text()) ?? []
   if (proof === undefined || echoed !== joined) throw malformed()
   if (channel !== scram.channelAttribute(header, binding)) throw refused('SCRAM channel binding check failed')
 

@@ -36,7 +36,7 @@ export async function opening(talk: Conversation, certificate: Certificate | und
   const isDirect = (await talk.peek()) === TLS_HANDSHAKE
   if (isDirect && certificate === undefined) throw new ProtocolError('the proxy has no TLS certificate')
   const direct = isDirect ? encrypt(certificate!) : undefined
-  const asked = new Set<Opening['kind']>()
+  const requested = new Set<Opening['kind']>()
   for (;;) {
     if ((await talk.peek()) === FRONT.terminate) return undefined
     const first = readOpening(await talk.nextUntyped())
@@ -45,8 +45,9 @@ export async function opening(talk: Conversation, certificate: Certificate | und
       throw new ProtocolError('received direct SSL connection request without ALPN protocol negotiation extension')
     }
     if (first.kind === 'startup' || first.kind === 'cancel') return first
-    if (asked.has(first.kind) || talk.socket instanceof TLSSocket) throw new ProtocolError('encryption was negotiated already')
-    asked.add(first.kind)
+    if (requested.has(first.kind) || talk.socket instanceof TLSSocket)
+      throw new ProtocolError('encryption was negotiated already')
+    requested.add(first.kind)
     const accepts = first.kind === 'ssl' && certificate !== undefined
     // Such bytes are not encrypted, and may be anybody's.
     if (accepts && talk.hasMore) throw new ProtocolError('received unencrypted data after SSL request')

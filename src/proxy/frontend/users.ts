@@ -124,8 +124,10 @@ function storedAccount(name: string, secret: string): Account {
   }
   const [iterations, storedKey, serverKey] = [Number(count), Buffer.from(stored!, 'base64'), Buffer.from(server!, 'base64')]
   const credential = (clientKey: Buffer): Credential => ({
-    keys: (...asked) =>
-      asked[0] === salt && asked[1] === iterations ? Promise.resolve({ salt, iterations, clientKey, serverKey }) : undefined,
+    keys: (...requested) =>
+      requested[0] === salt && requested[1] === iterations
+        ? Promise.resolve({ salt, iterations, clientKey, serverKey })
+        : undefined,
   })
   return { method: 'scram', salt, iterations, verifiers: [{ storedKey, serverKey, credential }] }
 }

@@ -36,7 +36,7 @@ export class Shape {
   /** Whether it has DISCARD, which may change settings. */
   discards = false
   /** Whether it asks which server this is. Health checks must find a primary. */
-  asksForServer = false
+  identifiesServer = false
   /** Whether it may end statements that the protocol has prepared. */
   endsPrepared = false
   /** Whether it may have PREPARE or EXECUTE. */
@@ -173,7 +173,9 @@ function readStatement(shape: Shape, lexemes: readonly Lexeme[], sentence: strin
   shape.endsPrepared ||= head === 'discard' || head === 'deallocate'
   shape.namesPrepared ||= /^prepare (?!transaction ')/.test(sentence) || words.includes('execute')
   // Beside rows, the address tells who has served them.
-  shape.asksForServer ||= words.some(word => OF_SERVER.test(word) || (word.startsWith('inet_server_') && !words.includes('from')))
+  shape.identifiesServer ||= words.some(
+    word => OF_SERVER.test(word) || (word.startsWith('inet_server_') && !words.includes('from')),
+  )
   shape.usesRandom ||= words.some(word => /^(random\w*|array_(shuffle|sample))$/.test(word))
   shape.commits ||= /^(commit|end|prepare transaction)\b/.test(sentence)
   shape.writes ||= WRITING.test(sentence)

@@ -527,7 +527,7 @@ describe('latest', () => {
     expect(await broken(play(null))).toEqual(['latest'])
   })
 
-  test('it is monotonic only for a client that asked for monotonic reads', async () => {
+  test('it is monotonic only for a client that requested monotonic reads', async () => {
     const play = (asked: 'latest' | 'monotonic-reads') => (s: Script) => {
       s.write('ada', 'x', 'a1', null, { end: 100 })
       s.read('bob', 'x', 'a1', { asked, achieved: 'latest' })

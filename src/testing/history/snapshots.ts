@@ -9,7 +9,7 @@ import { includes, type Version } from './version.js'
 import { byOperation, quote } from './words.js'
 
 /** For each key of a snapshot, we check at most this many versions of other keys. With more, the case is undecided. */
-const MAX_ASKED = 32
+const MAX_CHECKED = 32
 
 /**
  * Checks a read of several keys in one snapshot. Three rules apply across keys:
@@ -52,9 +52,9 @@ function judgeShown(about: Shown, history: History, findings: Findings): void {
   }
 }
 
-/** The versions of other keys to check. `more`: there are more than {@link MAX_ASKED}. */
+/** The versions of other keys to check. `more`: there are more than {@link MAX_CHECKED}. */
 interface Effects {
-  readonly asked: readonly Version[]
+  readonly checked: readonly Version[]
   readonly more: boolean
 }
 
@@ -72,19 +72,19 @@ interface Effects {
  * pair of keys could need a walk over the whole recorded history of a key. So the number of steps has a limit.
  */
 function mayShowMore({ read, shown, versions }: Shown): Effects {
-  const asked: Version[] = []
+  const checked: Version[] = []
   let steps = 0
   for (const version of versions) {
     if (version.newestStart < shown.outgrown) break
     if (version === shown) continue
     for (let effect: Version | undefined = version; effect && effect.newestStart >= shown.outgrown; effect = effect.parent) {
-      if (++steps > MAX_ASKED) return { asked, more: true }
+      if (++steps > MAX_CHECKED) return { checked, more: true }
       const { writer } = effect
       if (writer === undefined || writer === read || writer.start < shown.outgrown) continue
-      asked.push(effect)
+      checked.push(effect)
     }
   }
-  return { asked, more: false }
+  return { checked, more: false }
 }
 
 type Lacks = (writer: Operation) => Missing | Lack | undefined
@@ -94,9 +94,9 @@ interface Lack {
   readonly operation: Operation
 }
 
-function judge(rule: RuleName, about: Shown, { asked, more }: Effects, findings: Findings, lacks: Lacks): void {
+function judge(rule: RuleName, about: Shown, { checked, more }: Effects, findings: Findings, lacks: Lacks): void {
   let undecided = more
-  for (const effect of asked) {
+  for (const effect of checked) {
     const lack = lacks(effect.writer!)
     if (typeof lack === 'object') {
       violated(rule, about, effect, lack, findings)

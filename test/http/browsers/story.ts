@@ -15,14 +15,14 @@ export class Story {
   readonly log: string[] = []
   readonly #site: Site
   /** The next read may need the primary's position once: the user is new here, or a write's position is not known. */
-  #mayAskPrimary: boolean
+  #mayQueryPrimary: boolean
   /** Whether several tokens may wait to be merged into one. */
   #mayMerge = false
 
   constructor(site: Site) {
     this.#site = site
     this.browser = new Browser(site)
-    this.#mayAskPrimary = site.login !== 'none'
+    this.#mayQueryPrimary = site.login !== 'none'
   }
 
   async run(): Promise<void> {
@@ -64,7 +64,7 @@ export class Story {
   }
 
   #noteBurst(): void {
-    this.#mayAskPrimary = true
+    this.#mayQueryPrimary = true
     this.browser.announce(0)
     // With GTIDs, each restart of the primary begins a timeline.
     this.browser.mayReportLoss = this.#site.hasGtids
@@ -99,7 +99,7 @@ export class Story {
   /** A concurrent response knows nothing of the announcement. */
   async #whileAnnouncing(announcing: Promise<void>): Promise<void> {
     await Promise.all([announcing, this.#site.random.chance(0.6) && this.browser.post()])
-    this.#mayAskPrimary = true
+    this.#mayQueryPrimary = true
   }
 
   async #message(): Promise<void> {
@@ -127,13 +127,13 @@ export class Story {
     if (this.#site.random.chance(0.5)) await this.browser.logOut()
 
     this.browser.user = this.browser.user === 'ann' ? 'bob' : 'ann'
-    this.#mayAskPrimary = true
+    this.#mayQueryPrimary = true
   }
 
   async #leaveAfterWrite(): Promise<void> {
     await this.#site.catchUp()
     await this.browser.loadPage()
-    if (this.#site.now > this.browser.announcedUntil + 5_000) this.#mayAskPrimary = false
+    if (this.#site.now > this.browser.announcedUntil + 5_000) this.#mayQueryPrimary = false
 
     await this.#form()
     await this.#pause()
@@ -146,7 +146,7 @@ export class Story {
     const isMonotonic = site.guarantee === 'monotonic-reads'
     const hasCaughtUp = site.random.chance(0.7)
     if (hasCaughtUp) await site.catchUp()
-    let mustServe = hasCaughtUp && !this.#mayAskPrimary && site.now > this.browser.announcedUntil
+    let mustServe = hasCaughtUp && !this.#mayQueryPrimary && site.now > this.browser.announcedUntil
 
     site.stopPrimary()
     for (const waitMs of [1_000, site.random.pick([10_000, 2 * MINUTE])]) {
@@ -161,7 +161,7 @@ export class Story {
 
       // Without a primary, a standby names no timeline, so the position of a monotonic read is not known.
       mustServe &&= !isMonotonic
-      this.#mayAskPrimary ||= isMonotonic
+      this.#mayQueryPrimary ||= isMonotonic
     }
 
     await site.startPrimary()
@@ -176,8 +176,8 @@ export class Story {
     await site.catchUp()
     if (site.now <= this.browser.announcedUntil) return
 
-    if (this.#mayAskPrimary || this.#mayMerge) await this.browser.loadPage()
-    this.#mayAskPrimary = this.#mayMerge = this.browser.mayReportLoss = false
+    if (this.#mayQueryPrimary || this.#mayMerge) await this.browser.loadPage()
+    this.#mayQueryPrimary = this.#mayMerge = this.browser.mayReportLoss = false
 
     for (const waitMs of [1_000, site.random.pick(PAUSES_MS)]) {
       await site.writeInBackground()

@@ -56,17 +56,17 @@ test('a pool that is used at once waits for the first answer', async () => {
 })
 
 test('if it names a server that is not a node, no server gets writes, and one warning names that server', async () => {
-  let asked = 0
+  let calls = 0
   db = await openWaiting(
     cluster,
     options(async () => {
-      asked++
+      calls++
       return 'db-9'
     }),
   )
   const isKnown = /the server that the function given as authority names \("db-9" is not among the reachable servers/
   expect(await failure(save())).toMatchObject({ code: 'TIDEMARK_NO_PRIMARY', message: expect.stringMatching(isKnown) })
-  await until(() => asked >= 3, 'it is asked again')
+  await until(() => calls >= 3, 'it is asked again')
   expect(ofAuthority()).toEqual([expect.stringMatching(/"db-9" is not among the reachable servers.*Add that server/)])
 })
 

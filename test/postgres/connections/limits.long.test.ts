@@ -65,16 +65,16 @@ test('with floodPerSecond a client that floods is slowed down, and a warning is 
   await using own = await openWaiting(cluster, { floodPerSecond: 200, logger: { warn } })
   const open = tokenExchange(own)
   const stop = new AbortController()
-  const keepAsking = async (address: string) => {
+  const keepQuerying = async (address: string) => {
     while (!stop.signal.aborted) await open(new Headers(), { address }).session.query('SELECT pg_sleep(0.002)')
   }
   // With more visitors than connections, the turns at the pool would already hold the flood below its limit.
-  const asking = Array.from({ length: 100 }, (_, i) => keepAsking(i < 4 ? `visitor ${i}` : 'flood'))
+  const querying = Array.from({ length: 100 }, (_, i) => keepQuerying(i < 4 ? `visitor ${i}` : 'flood'))
   try {
     await until(() => warnings.length > 0, 'a caller is slowed down')
   } finally {
     stop.abort()
-    await Promise.all(asking)
+    await Promise.all(querying)
   }
   expect(warnings).toEqual([expect.stringMatching(/^"address flood" keeps \d+ requests waiting/)])
 })

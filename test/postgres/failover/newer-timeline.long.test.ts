@@ -67,7 +67,7 @@ const ways: Record<string, (session: PostgresSession) => Promise<number>> = {
   'a transaction': session => session.transaction(tx => countOf(tx.query(COUNT))),
 }
 for (const [name, way] of Object.entries(ways)) {
-  test(`${name}: everybody is asked anew, and the new primary serves`, async () => {
+  test(`${name}: every node is polled again, and the new primary serves`, async () => {
     const db = await unaware()
     using lost = collect('tidemark:possibly-lost')
     expect(await way(db.session(author.token()))).toBe(1)

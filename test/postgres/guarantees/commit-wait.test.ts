@@ -222,7 +222,7 @@ test('what the primary has shown stays visible to a checked-out client, and to a
   }
 })
 
-test('a bulk job skips the wait: others miss its write, unless they ask for latest, and its own session sees it', async () => {
+test('a bulk job skips the wait: others miss its write, unless they request latest, and its own session sees it', async () => {
   const db = await openPatient()
   const id = await prepare(db)
   const bulk = db.session(undefined, { writePolicy: COMMITTED })

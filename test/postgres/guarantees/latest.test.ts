@@ -109,7 +109,7 @@ describe('a read sees the commit of an outsider', () => {
     expect(last()?.guarantee).toBe('latest')
   })
 
-  test('if one session, one read, or a session for a time asks for it', async () => {
+  test('if one session, one read, or a session for a time requests it', async () => {
     const { db, last } = await open({ guarantee: 'read-your-writes' })
     await cluster.pause('replica-1')
     const n = await count()
@@ -224,7 +224,7 @@ describe('the query for the primary', () => {
     const held = new Promise<void>(resolve => {
       letThrough = resolve
     })
-    const asked = vi.spyOn(PostgresNode.prototype, 'latest').mockImplementation(async function (this: PostgresNode, ...args) {
+    const queries = vi.spyOn(PostgresNode.prototype, 'latest').mockImplementation(async function (this: PostgresNode, ...args) {
       const answer = await latest.apply(this, args)
       answered = true
       await held
@@ -238,18 +238,18 @@ describe('the query for the primary', () => {
     letThrough()
     expect(await late).toEqual(Array(20).fill(n))
     await early
-    expect(asked).toHaveBeenCalledTimes(2)
+    expect(queries).toHaveBeenCalledTimes(2)
   })
 
   test('is not sent when no replica could serve anyway', async () => {
     const { db, last } = await open({ ladder: [replica(), primary()] })
-    const asked = vi.spyOn(PostgresNode.prototype, 'latest')
+    const queries = vi.spyOn(PostgresNode.prototype, 'latest')
     await db.eventual.query(READ, [], { guarantee: 'latest', ladder: [primary()] })
-    expect(asked).toHaveBeenCalledTimes(0)
+    expect(queries).toHaveBeenCalledTimes(0)
     await cluster.pause('replica-1')
     await count()
     for (let round = 0; round < 5; round++) await db.pool.query(READ)
-    expect(asked).toHaveBeenCalledTimes(1)
+    expect(queries).toHaveBeenCalledTimes(1)
     expect(last()).toMatchObject({ node: 'primary', guarantee: 'latest', fallback: 'behind' })
   })
 

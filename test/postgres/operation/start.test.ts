@@ -34,7 +34,7 @@ test('a server that wakes from sleep is waited for', async () => {
   expect((await db.pool.query('SELECT 1 AS n')).rows).toEqual([{ n: 1 }])
 })
 
-test('a server that stays silent is asked five times', async () => {
+test('a server that stays silent is polled five times', async () => {
   const { config, seen } = await sleepyPrimary(Number.POSITIVE_INFINITY)
   await expect(tidemark({ ...config, pollTimeoutMs: 200 })).rejects.toThrow(/no server can be used.*did not answer in time/)
   await expect.poll(() => seen.connections).toBe(5)

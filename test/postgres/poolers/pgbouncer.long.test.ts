@@ -285,7 +285,7 @@ describe.skipIf(pgBouncerMissing !== undefined)(name, () => {
     await open({ pool: { max: 3 } })
     const strangers = poolers.map(({ url }) => new pg.Pool({ connectionString: url, max: 3 }))
     let isOver = false
-    const asking = strangers.map(async pool => {
+    const querying = strangers.map(async pool => {
       for (let n = 0; !isOver; n++) expect((await pool.query('SELECT $1::int AS n', [n])).rows).toEqual([{ n }])
     })
     for (let turn = 0; turn < 40; turn++) {
@@ -298,7 +298,7 @@ describe.skipIf(pgBouncerMissing !== undefined)(name, () => {
       await done
     }
     isOver = true
-    await Promise.all(asking)
+    await Promise.all(querying)
     await Promise.all(strangers.map(pool => pool.end()))
   })
 

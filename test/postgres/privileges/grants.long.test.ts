@@ -3,7 +3,7 @@ import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import type { TidemarkConfig } from '../../../src/engines/postgres/index.js'
 import { FUNCTION_SCHEMA, grantsFor, quoted } from '../../../src/engines/postgres/server/grants.js'
-import { type Ask, identifyServer } from '../../../src/engines/postgres/server/internal-queries.js'
+import { identifyServer, type RunQuery } from '../../../src/engines/postgres/server/internal-queries.js'
 import type { CheckRow } from '../../../src/engines/postgres/server/position-query.js'
 import { RememberedCheck } from '../../../src/engines/postgres/server/remembered-check.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
@@ -107,19 +107,19 @@ test('a later check takes one query, and still calls only the right function', a
   await client.query('SET ROLE app')
   const check = new RememberedCheck()
   let queries = 0
-  const ask: Ask = async internalQuery => {
+  const query: RunQuery = async internalQuery => {
     queries++
     return [await client.query<CheckRow>({ ...internalQuery })].flat().at(-1)?.rows[0]
   }
 
-  const { incarnation } = (await check.identify(undefined, ask)).row
+  const { incarnation } = (await check.identify(undefined, query)).row
   expect(queries).toBe(2)
-  expect((await check.identify(undefined, ask)).row).toMatchObject({ may_see: true, incarnation })
+  expect((await check.identify(undefined, query)).row).toMatchObject({ may_see: true, incarnation })
   expect(queries).toBe(3)
 
   const setOwner = (role: string) => cluster.query('primary', `ALTER FUNCTION tidemark.server(boolean) OWNER TO ${role}`)
   await setOwner('monitored')
-  const { row } = await check.identify(undefined, ask).finally(() => setOwner('tidemark_server'))
+  const { row } = await check.identify(undefined, query).finally(() => setOwner('tidemark_server'))
   await client.end()
   expect(row).toMatchObject({ may_see: false, function_schema: null })
 })
@@ -201,7 +201,7 @@ describe('the SQL of the grants', () => {
   })
 })
 
-describe('Tidemark asks as another user than the application', () => {
+describe('Tidemark sends its internal queries as another user than the application', () => {
   const asWatcher = () => openAs('bare', { monitor: { user: 'watcher', password: 'secret' } })
 
   test('the time-outs and signals of the application end its statements on the server', async () => {

@@ -29,7 +29,7 @@ afterAll(async () => {
 })
 
 /** Runs a statement three times, so that the last run uses a prepared one. */
-async function askThrice(config: pg.QueryConfig, on: { query(config: pg.QueryConfig): Promise<pg.QueryResult> } = db.eventual) {
+async function runThrice(config: pg.QueryConfig, on: { query(config: pg.QueryConfig): Promise<pg.QueryResult> } = db.eventual) {
   await on.query(config)
   await on.query(config)
   return { result: await on.query(config) }
@@ -44,7 +44,7 @@ describe('the result is the driver’s own', () => {
     ['a write without rows', `UPDATE notes SET body = 'new' WHERE id = 1`],
     ['a write with rows', `UPDATE notes SET body = 'new' WHERE id = 1 RETURNING *`],
   ])('%s', async (_, text) => {
-    const { result } = await askThrice({ name: 'asked', text })
+    const { result } = await runThrice({ name: 'asked', text })
     const { command, rowCount, fields, rows } = await plain.query({ name: 'asked', text })
     expect(result).toMatchObject({ command, rowCount })
     expect(result.rows).toEqual(rows)
@@ -53,7 +53,7 @@ describe('the result is the driver’s own', () => {
 
   test('after somebody has changed a result and a type parser', async () => {
     const config = { name: 'asked', text: 'SELECT id, at FROM notes WHERE id = 1' }
-    const { result } = await askThrice(config)
+    const { result } = await runThrice(config)
     result.fields[0]!.name = 'changed'
     result.fields.pop()
     const parser = pg.types.getTypeParser(pg.types.builtins.DATE)
@@ -71,16 +71,16 @@ describe('columns that change', () => {
   const MIGRATION = 'ALTER TABLE notes DROP COLUMN at; ALTER TABLE notes RENAME COLUMN body TO contents'
 
   test('by a migration', async () => {
-    await askThrice(config)
+    await runThrice(config)
     await cluster.query('primary', MIGRATION)
     // The server refuses the old plan. The driver's own clients get the same error.
     await db.eventual.query(config).catch(error => expect(error).toMatchObject({ routine: 'RevalidateCachedQuery' }))
-    const { result } = await askThrice(config)
+    const { result } = await runThrice(config)
     expect(result.rows).toEqual([{ id: 1, contents: 'one' }])
   })
 
   test('when the statement is prepared anew after a user has discarded it', async () => {
-    await askThrice(config)
+    await runThrice(config)
     const client = await db.pool.connect()
     await client.query('DISCARD ALL')
     client.release()
@@ -92,7 +92,7 @@ describe('columns that change', () => {
 
   test('when an application makes the driver prepare the statement anew', async () => {
     const client = await db.pool.connect()
-    await askThrice(config, client)
+    await runThrice(config, client)
     await cluster.query('primary', MIGRATION)
     await client.query('DEALLOCATE asked')
     const { connection } = client as unknown as { connection: { parsedStatements: Record<string, unknown> } }
@@ -104,7 +104,7 @@ describe('columns that change', () => {
 
   test('because SQL has prepared another statement with the driver’s name', async () => {
     const client = await db.pool.connect()
-    await askThrice(config, client)
+    await runThrice(config, client)
     await client.query('DEALLOCATE asked')
     await client.query(`PREPARE asked AS SELECT 'x' AS other`)
     expect((await client.query(config)).rows).toEqual([{ other: 'x' }])
@@ -113,11 +113,11 @@ describe('columns that change', () => {
 
   test('because the server would cut two long names to the same one', async () => {
     const common = 'read_the_note_'.repeat(5)
-    const ask = (what: string) => db.eventual.query({ name: common + what, text: `SELECT ${what} FROM notes WHERE id = 1` })
-    for (let i = 0; i < 3; i++) expect((await ask('body')).rows).toEqual([{ body: 'one' }])
-    const others = await Promise.all(Array.from({ length: 6 }, () => ask('id')))
+    const query = (what: string) => db.eventual.query({ name: common + what, text: `SELECT ${what} FROM notes WHERE id = 1` })
+    for (let i = 0; i < 3; i++) expect((await query('body')).rows).toEqual([{ body: 'one' }])
+    const others = await Promise.all(Array.from({ length: 6 }, () => query('id')))
     for (const { rows } of others) expect(rows).toEqual([{ id: 1 }])
-    expect((await ask('body')).rows).toEqual([{ body: 'one' }])
+    expect((await query('body')).rows).toEqual([{ body: 'one' }])
   })
 
   test('because the statement returns what another one has defined', async () => {
@@ -125,7 +125,7 @@ describe('columns that change', () => {
     const next = { name: 'next', text: 'FETCH 1 FROM found' }
     await client.query('BEGIN')
     await client.query('DECLARE found CURSOR FOR SELECT id FROM notes')
-    expect((await askThrice(next, client)).result.fields).toMatchObject([{ name: 'id' }])
+    expect((await runThrice(next, client)).result.fields).toMatchObject([{ name: 'id' }])
     await client.query('CLOSE found')
     await client.query(`DECLARE found CURSOR FOR SELECT 'x' AS other`)
     expect((await client.query(next)).rows).toEqual([{ other: 'x' }])

@@ -147,7 +147,7 @@ describe('when the answer is lost', () => {
       }),
   }
   for (const [name, write] of Object.entries(ways)) {
-    test(`${name}, the session is uncertain and its next read asks the primary`, async () => {
+    test(`${name}, the session is uncertain and its next read queries the primary`, async () => {
       const author = `lost answer ${name}`
       const proxy = await tcpProxy(portOf(cluster.url('primary')))
       const through = await openWaiting(cluster, {

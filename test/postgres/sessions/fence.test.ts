@@ -257,10 +257,10 @@ describe('monotonic reads', () => {
       for (const router of routers) await router.close()
     }
   }
-  test('a session that asked for them never sees older data after newer data when it changes the replica', async () => {
+  test('a session that requested them never sees older data after newer data when it changes the replica', async () => {
     expect(await observe('monotonic-reads')).toBe(0)
   })
-  test('control: a session that did not ask for them does', async () => {
+  test('control: a session that did not request them does', async () => {
     expect(await observe('read-your-writes')).toBeGreaterThan(0)
   })
   test('a standby that cannot name its timeline serves them only while there is no primary', async () => {

@@ -62,8 +62,8 @@ describe('what a lagging replica does not know', () => {
         const session = reader.session()
         expect((await session.query(text)).rows).toEqual([{ value }])
         expect(session.lastOutcome).toMatchObject({ node: 'primary', fallback: 'behind', reroutes: 1 })
-        const read = (asked: PostgresSession) =>
-          asked.transaction(async transaction => (await transaction.query(text)).rows, { readOnly: true })
+        const read = (readingSession: PostgresSession) =>
+          readingSession.transaction(async transaction => (await transaction.query(text)).rows, { readOnly: true })
         expect(await read(reader.session())).toEqual([{ value }])
       })
       // It is no property of the text.

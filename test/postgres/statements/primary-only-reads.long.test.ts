@@ -35,7 +35,7 @@ afterAll(async () => {
   await cluster?.close()
 })
 
-describe('what each server answers differently is asked of the primary', () => {
+describe('what each server answers differently is read from the primary', () => {
   test('where a sequence is: replicas are up to 32 numbers ahead', async () => {
     await cluster.query('primary', `SELECT nextval('numbers')`)
     await cluster.caughtUp()
@@ -62,7 +62,7 @@ describe('what each server answers differently is asked of the primary', () => {
     expect((await session.query(`SELECT setting FROM pg_settings WHERE name = 'work_mem'`)).rows).toEqual([{ setting: '5120' }])
   })
 
-  test('but not a setting of your own, nor one that a transaction on a replica asks for', async () => {
+  test('but not a setting of your own, nor one that a transaction on a replica reads', async () => {
     const session = db.session()
     await session.query(`SELECT current_setting('app.tenant', true)`)
     expect(session.lastOutcome!.node).toBe('replica-1')
@@ -150,10 +150,10 @@ test('a hint beside what a user has typed decides nothing', async () => {
     `CREATE FUNCTION on_replica() RETURNS boolean VOLATILE LANGUAGE sql AS 'SELECT pg_is_in_recovery()'`,
   )
   await cluster.caughtUp()
-  const ask = async (text: string) => (await db.session().query(text)).rows
+  const query = async (text: string) => (await db.session().query(text)).rows
   // Control: at the beginning, and alone in its comment, it decides.
-  expect(await ask('/* tidemark: replica */ SELECT on_replica() AS it')).toEqual([{ it: true }])
-  expect(await ask('SELECT on_replica() AS it /* tidemark: replica */')).toEqual([{ it: false }])
+  expect(await query('/* tidemark: replica */ SELECT on_replica() AS it')).toEqual([{ it: true }])
+  expect(await query('SELECT on_replica() AS it /* tidemark: replica */')).toEqual([{ it: false }])
   const session = db.session()
   await session.query('SELECT body FROM notes /* search: tidemark: primary */')
   expect(session.lastOutcome!.node).toBe('replica-1')

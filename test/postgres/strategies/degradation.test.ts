@@ -41,7 +41,7 @@ describe('the outcome says what was achieved', () => {
     expect(session.lastOutcome).toMatchObject({ node: 'primary', rung: 'primary', guarantee: 'read-your-writes', stalenessMs: 0 })
   })
 
-  test('a stale answer is given only by a rung that was asked for, and is marked', async () => {
+  test('a stale answer is given only by a rung that was configured, and is marked', async () => {
     const session = await writtenWhilePaused()
     await session.query(COUNT, [], { ladder: [replica(), stale({ maxLagMs: 60_000 })] })
     expect(session.lastOutcome).toMatchObject({ node: 'replica-1', rung: 'stale', guarantee: 'eventual' })

@@ -9,9 +9,9 @@ import { type Driver, requireDriver } from '../driver/driver.js'
 import { isServerError } from '../driver/driver-errors.js'
 import { onOwnWire } from '../driver/wire.js'
 import { shownEntries } from '../server/entries.js'
-import { askLogFilters } from '../server/filters.js'
-import { type Ask, CHECK, GROUP, isOn, PLAIN_CHECK, tablesQuery, variablesIn } from '../server/internal-queries.js'
-import { askReplication } from '../server/replication.js'
+import { queryLogFilters } from '../server/filters.js'
+import { CHECK, GROUP, isOn, PLAIN_CHECK, type RunQuery, tablesQuery, variablesIn } from '../server/internal-queries.js'
+import { queryReplication } from '../server/replication.js'
 import { failureKindOf } from './failure-kind.js'
 import { ADVICE, examined, type Inspection, SETTINGS, type ServerFacts } from './server-problems.js'
 
@@ -35,21 +35,21 @@ export function mysqlAdmin(urls: readonly string[], { authority, ...rest }: Admi
 }
 
 function inspect({ options, connectTimeoutMs }: MysqlNodeSpec, driver: Driver): Promise<Inspection> {
-  return onOwnWire(driver, options, systemClock, connectTimeoutMs, wire => factsOf(sql => wire.ask(sql))).catch(error => ({
+  return onOwnWire(driver, options, systemClock, connectTimeoutMs, wire => factsOf(sql => wire.query(sql))).catch(error => ({
     failure: { kind: failureKindOf(error), message: describeError(error) },
   }))
 }
 
-async function factsOf(ask: Ask): Promise<ServerFacts> {
-  const [row] = await ask(CHECK).catch(error => (isServerError(error) ? ask(PLAIN_CHECK) : Promise.reject(error)))
-  const settings = variablesIn([...(await ask(GROUP)), ...(await ask(SETTINGS))])
-  const tables = await ask(tablesQuery(false)).catch(error => (isServerError(error) ? [] : Promise.reject(error)))
+async function factsOf(query: RunQuery): Promise<ServerFacts> {
+  const [row] = await query(CHECK).catch(error => (isServerError(error) ? query(PLAIN_CHECK) : Promise.reject(error)))
+  const settings = variablesIn([...(await query(GROUP)), ...(await query(SETTINGS))])
+  const tables = await query(tablesQuery(false)).catch(error => (isServerError(error) ? [] : Promise.reject(error)))
   return {
     row: row!,
     settings,
-    replication: await askReplication(ask, row!, isServerError),
-    logFilters: await askLogFilters(ask, row!, isServerError),
-    entries: await shownEntries(ask).catch(() => []),
+    replication: await queryReplication(query, row!, isServerError),
+    logFilters: await queryLogFilters(query, row!, isServerError),
+    entries: await shownEntries(query).catch(() => []),
     memoryTables: tables.filter(({ in_memory }) => isOn(in_memory)).map(({ db, name }) => `${db}.${name}`),
   }
 }

@@ -6,30 +6,30 @@
  * The check then runs as usual, and takes its answers from that list. Only texts are remembered, never answers.
  */
 import { isServerError } from '../driver/driver-errors.js'
-import type { Ask, Row } from '../server/internal-queries.js'
+import type { Row, RunQuery } from '../server/internal-queries.js'
 
 export class CheckBatch {
   /** Set when the process first rests. Before that, no request waits for these connections. */
   isOn = false
   readonly #texts = new Set<string>()
 
-  /** Resolves to a replacement of `ask` for one check. The connection must allow multiple statements. */
-  async prefetch(ask: Ask): Promise<Ask> {
-    const answers = await this.#askAll(ask)
+  /** Resolves to a replacement of `query` for one check. The connection must allow multiple statements. */
+  async prefetch(query: RunQuery): Promise<RunQuery> {
+    const answers = await this.#queryAll(query)
     return async sql => {
-      const rows = answers.get(sql) ?? (await ask(sql))
+      const rows = answers.get(sql) ?? (await query(sql))
       answers.delete(sql)
       this.#texts.add(sql)
       return rows
     }
   }
 
-  async #askAll(ask: Ask): Promise<Map<string, readonly Row[] | undefined>> {
+  async #queryAll(query: RunQuery): Promise<Map<string, readonly Row[] | undefined>> {
     const texts = [...this.#texts]
     if (!this.isOn || texts.length < 2) return new Map()
 
     try {
-      const results: readonly unknown[] = await ask(texts.join(';\n'))
+      const results: readonly unknown[] = await query(texts.join(';\n'))
       // A proxy may answer only the first statement.
       const isWhole = results.length === texts.length && results.every(Array.isArray)
       return new Map(isWhole ? texts.map((text, index) => [text, results[index]]) : [])

@@ -10,7 +10,7 @@ import { isServerError } from '../driver/driver-errors.js'
 import type { Wire } from '../driver/wire.js'
 import { CHECK, isOn, LOCATE, PLAIN_CHECK, READ_ONLY, type Row } from '../server/internal-queries.js'
 import { boundsReads } from '../server/positions.js'
-import { askSettings, assignment, type LoginSettings } from '../server/session-settings.js'
+import { assignment, type LoginSettings, querySettings } from '../server/session-settings.js'
 import { sessionQuery, setUp } from '../server/set-up.js'
 import type { CheckBatch } from './check-batch.js'
 import type { Observer } from './observer.js'
@@ -57,17 +57,17 @@ const unlessRefused = (error: unknown) => (isServerError(error) ? undefined : Pr
 
 export async function check(wire: Wire, context: CheckContext): Promise<Checked> {
   const { observer, cluster, clock, settings, onConnection } = context
-  const ask = (sql: string) => wire.ask(sql)
+  const query = (sql: string) => wire.query(sql)
   const sentAt = clock.now()
-  const askOnce = (await context.batch?.prefetch(ask)) ?? ask
-  const row = ((await askOnce(CHECK).catch(unlessRefused)) ?? (await askOnce(PLAIN_CHECK)))[0]!
-  const seen = await observer.observe(askOnce, row, sentAt)
+  const queryOnce = (await context.batch?.prefetch(query)) ?? query
+  const row = ((await queryOnce(CHECK).catch(unlessRefused)) ?? (await queryOnce(PLAIN_CHECK)))[0]!
+  const seen = await observer.observe(queryOnce, row, sentAt)
   const { incarnation, role, refusal } = seen
-  const login = context.reportsSettings ? await askSettings(askOnce, row).catch(unlessRefused) : undefined
+  const login = context.reportsSettings ? await querySettings(queryOnce, row).catch(unlessRefused) : undefined
   if (login !== undefined) settings.login = login
   const locate = async () => {
     const sentAt = clock.now()
-    const answer = refusal === undefined ? (await ask(LOCATE))[0]! : row
+    const answer = refusal === undefined ? (await query(LOCATE))[0]! : row
     return observer.describe(answer, { sentAt, receivedAt: clock.now(), incarnation, role })
   }
   const hasBound = refusal === undefined && boundsReads(row, role === 'primary')
@@ -84,25 +84,25 @@ export async function check(wire: Wire, context: CheckContext): Promise<Checked>
 
 /** The order is that of a plain pool on the primary: the login's settings, then the application's. Tidemark's come last. */
 async function forApplication(wire: Wire, own: Omit<SetUp, 'reset'>, context: CheckContext): Promise<SetUp> {
-  const ask = (sql: string) => wire.ask(sql)
-  const given = own.isReadOnly ? await context.settings.forReads(ask, own.settings) : undefined
+  const query = (sql: string) => wire.query(sql)
+  const given = own.isReadOnly ? await context.settings.forReads(query, own.settings) : undefined
   const values = given?.values ?? own.settings?.values
   context.onConnection!(wire.connection)
   await pendingSetups.get(wire.connection)
-  const session = (await ask(sessionQuery(own.row)).catch(unlessRefused))?.[0]
+  const session = (await query(sessionQuery(own.row)).catch(unlessRefused))?.[0]
   const setUpText = session && setUp(own.row, session, own.isReadOnly)
   // A server that tracks nothing still serves: positions are asked for, and a connection with state is closed.
-  const isSetUp = setUpText !== undefined && (await ask(setUpText).catch(unlessRefused)) !== undefined
-  if (!isSetUp && own.isReadOnly) await ask(READ_ONLY)
+  const isSetUp = setUpText !== undefined && (await query(setUpText).catch(unlessRefused)) !== undefined
+  if (!isSetUp && own.isReadOnly) await query(READ_ONLY)
   const reset = async () => {
     await new Promise<void>((resolve, reject) => wire.connection.reset(error => (error ? reject(error) : resolve())))
     // The server forgets the mode that the driver has asked for, and MySQL also the character set.
-    if (values !== undefined) await ask(assignment(values))
+    if (values !== undefined) await query(assignment(values))
     await withoutStacking(wire.connection, async () => {
       context.onConnection!(wire.connection)
       await pendingSetups.get(wire.connection)
     })
-    if (isSetUp || own.isReadOnly) await ask(isSetUp ? setUpText : READ_ONLY)
+    if (isSetUp || own.isReadOnly) await query(isSetUp ? setUpText : READ_ONLY)
   }
   return {
     row: { ...own.row, db: session?.db ?? own.row.db },

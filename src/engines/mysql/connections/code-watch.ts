@@ -11,7 +11,14 @@ import { describeError } from '../../../core/support/describe-error.js'
 import { inBackground } from '../../../core/support/in-background.js'
 import { settleWithin } from '../../../core/support/settle-within.js'
 import { stopwatch } from '../../../core/support/stopwatch.js'
-import { type Ask, isMariadb, NAMES_WITH_CODE, NAMES_WITH_SEQUENCE, type Row, seesTriggers } from '../server/internal-queries.js'
+import {
+  isMariadb,
+  NAMES_WITH_CODE,
+  NAMES_WITH_SEQUENCE,
+  type Row,
+  type RunQuery,
+  seesTriggers,
+} from '../server/internal-queries.js'
 import { HARMLESS } from '../statement/builtins.js'
 import type { Statement } from '../statement/statement.js'
 
@@ -31,7 +38,7 @@ export type ReachesCode = boolean | Promise<boolean>
 export interface CodeWatchContext {
   readonly clock: Clock
   /** Runs `work` on a connection of Tidemark's own to the primary. `row`: the connection's check. */
-  onPrimary<T>(work: (ask: Ask, row: Row) => Promise<T>): Promise<T> | undefined
+  onPrimary<T>(work: (query: RunQuery, row: Row) => Promise<T>): Promise<T> | undefined
   isPrimaryWell(): boolean
   /** New code may have run unnoticed since the last list. */
   onNewCode(): void
@@ -96,15 +103,15 @@ export class CodeWatch {
   }
 
   /** Preparing halves the list's cost. A server may refuse that, as at `max_prepared_stmt_count`. */
-  async #list(ask: Ask, check: Row): Promise<readonly Row[]> {
-    if (this.#isPrepared.get(check) === false) return ask(NAMES_WITH_CODE)
+  async #list(query: RunQuery, check: Row): Promise<readonly Row[]> {
+    if (this.#isPrepared.get(check) === false) return query(NAMES_WITH_CODE)
     try {
-      if (!this.#isPrepared.has(check)) await ask(`PREPARE tidemark_code FROM '${NAMES_WITH_CODE.replaceAll("'", "''")}'`)
+      if (!this.#isPrepared.has(check)) await query(`PREPARE tidemark_code FROM '${NAMES_WITH_CODE.replaceAll("'", "''")}'`)
       this.#isPrepared.set(check, true)
-      return await ask('EXECUTE tidemark_code')
+      return await query('EXECUTE tidemark_code')
     } catch {
       this.#isPrepared.set(check, false)
-      return ask(NAMES_WITH_CODE)
+      return query(NAMES_WITH_CODE)
     }
   }
 
@@ -112,12 +119,12 @@ export class CodeWatch {
     const { clock, onPrimary, onNewCode, warn } = this.#context
     const tookMs = stopwatch(clock)
     try {
-      await onPrimary(async (ask, row) => {
-        const askedAt = clock.now()
-        const sees = isMariadb(row) || seesTriggers(await ask('SHOW GRANTS'))
+      await onPrimary(async (query, row) => {
+        const queriedAt = clock.now()
+        const sees = isMariadb(row) || seesTriggers(await query('SHOW GRANTS'))
         const known = this.#names.size
-        const objects = await this.#list(ask, row)
-        const counting = objects.some(({ kind }) => kind === 'SEQUENCE') ? await ask(NAMES_WITH_SEQUENCE) : []
+        const objects = await this.#list(query, row)
+        const counting = objects.some(({ kind }) => kind === 'SEQUENCE') ? await query(NAMES_WITH_SEQUENCE) : []
         // A stored function shows in the text, unless it has the name of one that other versions have built in.
         for (const { name, kind } of [...objects, ...counting])
           if (kind !== 'FUNCTION' || HARMLESS.has(name!)) this.#names.add(name!)
@@ -127,10 +134,10 @@ export class CodeWatch {
         this.#seesTriggers = sees
         this.#hasListed = true
         this.#failures = 0
-        if (askedAt <= this.#changedAt) return
-        const freshMs = Math.max(FRESH_MS, Math.min(tookMs(), clock.now() - askedAt) * FRESH_PER_MS)
-        this.#dueAt = askedAt + freshMs / 2
-        this.#freshUntil = askedAt + freshMs
+        if (queriedAt <= this.#changedAt) return
+        const freshMs = Math.max(FRESH_MS, Math.min(tookMs(), clock.now() - queriedAt) * FRESH_PER_MS)
+        this.#dueAt = queriedAt + freshMs / 2
+        this.#freshUntil = queriedAt + freshMs
       })
     } catch (error) {
       this.#dueAt = clock.now() + Math.max(FRESH_MS, tookMs() * Math.min(this.#failures, MAX_PAUSE_FACTOR))

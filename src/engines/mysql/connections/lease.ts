@@ -147,7 +147,7 @@ export class PooledLease implements Lease {
 
   async guard(): Promise<void> {
     this.#isGuarded = true
-    await this.wire.ask(READ_ONLY)
+    await this.wire.query(READ_ONLY)
   }
 
   async reset(): Promise<void> {
@@ -165,8 +165,8 @@ export class PooledLease implements Lease {
     this.#verdicts = undefined
     if (this.hasState && !this.checked.canReset) return false
     if (this.hasState) await this.reset()
-    else if (this.#isUncommitted || !this.checked.autocommit) await this.wire.ask(ROLLBACK)
-    if (this.#isGuarded) await this.wire.ask(READ_WRITE)
+    else if (this.#isUncommitted || !this.checked.autocommit) await this.wire.query(ROLLBACK)
+    if (this.#isGuarded) await this.wire.query(READ_WRITE)
     this.#isUncommitted = this.#isGuarded = false
     return true
   }
@@ -200,7 +200,7 @@ export class PooledLease implements Lease {
   /** If the server refuses the statement, a reset does the same. It must not erase what the user has done since. */
   async #clear(sql: string): Promise<void> {
     try {
-      await this.wire.ask(sql)
+      await this.wire.query(sql)
     } catch (error) {
       if (this.#isUncommitted || sql !== CLEAR_ALL || !isServerError(error) || !this.checked.canReset) {
         this.wire.cut(error as Error)

@@ -114,12 +114,12 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
   /** A read-only primary may have been replaced since the last poll. Its reads would then miss the successor's writes. */
   acquired(_quick?: unknown, signal?: AbortSignal, caller?: Caller, leftMs?: number): Promise<Lease> {
     const acquire = () => this.#acquired(signal, caller, leftMs)
-    return this.#observer.isResting ? untilAborted(this.#askForRole(undefined), signal).then(acquire) : acquire()
+    return this.#observer.isResting ? untilAborted(this.#queryRole(undefined), signal).then(acquire) : acquire()
   }
 
-  readonly #askForRole = batched<undefined, void>(() =>
+  readonly #queryRole = batched<undefined, void>(() =>
     this.own
-      .run('latest', this.#context.pollTimeoutMs, lease => this.#ask(lease))
+      .run('latest', this.#context.pollTimeoutMs, lease => this.#queryPosition(lease))
       .then(
         seen => this.#context.cluster.observe(this.node, seen),
         () => {},
@@ -153,28 +153,28 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
     const limitMs = isAwaited && this.idleCount === 0 ? Math.max(timeoutMs, spec.connectTimeoutMs) : timeoutMs
     this.#hasRested = false
     let isConnected = false
-    const ask = (lease: Lease) => {
+    const query = (lease: Lease) => {
       isConnected = true
       // The check of a new connection has just asked.
-      return lease.checked.seen.sentAt > sentAt ? Promise.resolve(lease.checked.seen) : this.#ask(lease)
+      return lease.checked.seen.sentAt > sentAt ? Promise.resolve(lease.checked.seen) : this.#queryPosition(lease)
     }
     try {
       const acquire = (signal: AbortSignal) => this.own.acquired('monitor', signal)
-      const seen = await onLease(clock, acquire, this.idleCount > 0 ? limitMs / 2 : limitMs, limitMs, ask)
+      const seen = await onLease(clock, acquire, this.idleCount > 0 ? limitMs / 2 : limitMs, limitMs, query)
       node.limitation = undefined
       return seen
     } catch (error) {
       const isTurnedAway = !isConnected && isServerError(error)
       const leftMs = sentAt + timeoutMs - clock.now()
-      const mayAsk = this.idleCount > 0 || spec.monitor !== undefined || (isTurnedAway && this.totalCount > 0)
-      if (isConnected || !mayAsk || leftMs <= 0) throw error
+      const mayUsePool = this.idleCount > 0 || spec.monitor !== undefined || (isTurnedAway && this.totalCount > 0)
+      if (isConnected || !mayUsePool || leftMs <= 0) throw error
       const isLate = clock.now() - sentAt >= limitMs / 2
       const noted = (seen: Observation) => {
         // A connection that is only slow may be there for the next poll.
         if (!isLate) node.limitation = `${TURNED_AWAY} Reason: ${(error as Error)?.message}`
         return seen
       }
-      return onLease(clock, signal => this.#turns.acquire(signal), leftMs, leftMs, ask).then(noted, () => {
+      return onLease(clock, signal => this.#turns.acquire(signal), leftMs, leftMs, query).then(noted, () => {
         // A server that turns the monitor away is running. With busy connections to it, it has not restarted either.
         if (!isTurnedAway || node !== cluster.primary || this.totalCount === 0 || this.idleCount > 0) throw error
         const known = { role: 'primary', system: SYSTEM, incarnation: node.incarnation!, refusal: node.refusal } as const
@@ -184,19 +184,19 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
   }
 
   takesWrites(alone: boolean): Promise<boolean> {
-    const ask = ({ wire }: Lease) => this.#observer.takesWrites(sql => wire.ask(sql), alone)
-    return this.own.run('position', this.#context.pollTimeoutMs / 2, ask).catch(() => false)
+    const query = ({ wire }: Lease) => this.#observer.takesWrites(sql => wire.query(sql), alone)
+    return this.own.run('position', this.#context.pollTimeoutMs / 2, query).catch(() => false)
   }
 
   replicatesFrom(server: string | undefined): Promise<boolean> {
-    const ask = ({ wire }: Lease) => this.#observer.replicatesFrom(sql => wire.ask(sql), server)
-    return this.own.run('position', this.#context.pollTimeoutMs / 2, ask).catch(() => false)
+    const query = ({ wire }: Lease) => this.#observer.replicatesFrom(sql => wire.query(sql), server)
+    return this.own.run('position', this.#context.pollTimeoutMs / 2, query).catch(() => false)
   }
 
   /** A commit is acknowledged only when its GTID is in the server's set. So the plain position serves. */
   latest(timeoutMs: number): Promise<LatestAnswer> {
     return this.own.run('latest', timeoutMs, async lease => ({
-      seen: await this.#ask(lease, lease.incarnation === this.node.incarnation ? LOCATE : POSITION),
+      seen: await this.#queryPosition(lease, lease.incarnation === this.node.incarnation ? LOCATE : POSITION),
       connection: lease.wire,
     }))
   }
@@ -218,7 +218,7 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
 
   /** Behind a balanced address, the monitor may not see that this connection's server was promoted. */
   locate(lease: Lease): Promise<Observation> {
-    return this.node.balanced ? this.#ask(lease) : lease.checked.locate()
+    return this.node.balanced ? this.#queryPosition(lease) : lease.checked.locate()
   }
 
   /** Asks the server to cancel the running statement. Keep the lease until this settles: KILL names the connection. */
@@ -245,14 +245,14 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
     return this.#closed
   }
 
-  async #ask({ wire, checked }: Lease, internalQuery = POSITION): Promise<Observation> {
+  async #queryPosition({ wire, checked }: Lease, internalQuery = POSITION): Promise<Observation> {
     const sentAt = this.#context.clock.now()
-    const [row] = await wire.ask(checked.row.life === undefined ? PLAIN_CHECK : internalQuery)
-    return this.#observer.observe(sql => wire.ask(sql), { life: checked.row.life, ...row }, sentAt)
+    const [row] = await wire.query(checked.row.life === undefined ? PLAIN_CHECK : internalQuery)
+    return this.#observer.observe(sql => wire.query(sql), { life: checked.row.life, ...row }, sentAt)
   }
 
   #kill(what: 'QUERY' | 'CONNECTION', { connection, incarnation }: Lease, timeoutMs?: number): Promise<void> {
-    const kill = async ({ wire }: Lease) => void (await wire.ask(`KILL ${what} ${connection.threadId}`))
+    const kill = async ({ wire }: Lease) => void (await wire.query(`KILL ${what} ${connection.threadId}`))
     return this.own.beside('cancel', incarnation, kill, timeoutMs)
   }
 

@@ -18,10 +18,10 @@ import type { Node } from '../../../core/node/node.js'
 import type { Observation, Role } from '../../../core/position/lineage.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { isServerError } from '../driver/driver-errors.js'
-import { askLogFilters, type Filter } from '../server/filters.js'
-import { type Ask, GROUP, isOn, POSITION, type Row, variablesIn } from '../server/internal-queries.js'
+import { type Filter, queryLogFilters } from '../server/filters.js'
+import { GROUP, isOn, POSITION, type Row, type RunQuery, variablesIn } from '../server/internal-queries.js'
 import { executedOf, incarnationOf, refusalOf, type Surroundings, SYSTEM } from '../server/positions.js'
-import { askReplication, type Replication, replayAgeMsOf, sourceNameOf } from '../server/replication.js'
+import { queryReplication, type Replication, replayAgeMsOf, sourceNameOf } from '../server/replication.js'
 
 /** While a server's life and `read_only` stay, it is asked again for its source and its group after these times. */
 const REPLICATION_MS = 250
@@ -48,13 +48,13 @@ export interface ObserverContext {
 interface Facts extends Replication {
   /** The life of the server, and whether it was read-only. */
   readonly state: string
-  readonly askedAt: number
+  readonly queriedAt: number
   readonly group: Row
-  readonly groupAskedAt: number
+  readonly groupQueriedAt: number
   readonly logFilters?: readonly Filter[] | undefined
 }
 
-const ALONE: Facts = { state: '', follows: undefined, group: {}, askedAt: 0, groupAskedAt: 0, filters: [], logFilters: [] }
+const ALONE: Facts = { state: '', follows: undefined, group: {}, queriedAt: 0, groupQueriedAt: 0, filters: [], logFilters: [] }
 
 const isWritable = (row: Row) => !isOn(row.read_only) && !isOn(row.shares_storage)
 
@@ -75,11 +75,11 @@ export class Observer {
     this.#context = context
   }
 
-  /** `row`: the answer to `POSITION` or `CHECK`, which was sent at `sentAt`. Further internal queries go by `ask`. */
-  async observe(ask: Ask, row: Row, sentAt: number): Promise<Observation> {
+  /** `row`: the answer to `POSITION` or `CHECK`, which was sent at `sentAt`. Further internal queries go by `query`. */
+  async observe(query: RunQuery, row: Row, sentAt: number): Promise<Observation> {
     const receivedAt = this.#context.clock.now()
     const incarnation = row.life === undefined ? this.#context.node.id : incarnationOf(row)
-    const facts = await this.#factsOf(ask, row)
+    const facts = await this.#factsOf(query, row)
     const role = await this.#roleOf(row, incarnation, facts)
     if (role === 'primary') this.#primaryIn = incarnation
     this.isResting = role === 'primary' && !isWritable(row)
@@ -112,15 +112,15 @@ export class Observer {
   }
 
   /** See {@link Peer.takesWrites}. */
-  async takesWrites(ask: Ask, alone: boolean): Promise<boolean> {
-    const [row] = await ask(POSITION)
-    return isWritable(row!) && !(alone && (await this.#factsOf(ask, row!)).follows)
+  async takesWrites(query: RunQuery, alone: boolean): Promise<boolean> {
+    const [row] = await query(POSITION)
+    return isWritable(row!) && !(alone && (await this.#factsOf(query, row!)).follows)
   }
 
   /** See {@link Peer.replicatesFrom}. */
-  async replicatesFrom(ask: Ask, server: string | undefined): Promise<boolean> {
-    const [row] = await ask(POSITION)
-    const { follows, source = server } = await this.#factsOf(ask, row!)
+  async replicatesFrom(query: RunQuery, server: string | undefined): Promise<boolean> {
+    const [row] = await query(POSITION)
+    const { follows, source = server } = await this.#factsOf(query, row!)
     return (follows ?? !isWritable(row!)) && source === server
   }
 
@@ -139,19 +139,26 @@ export class Observer {
     return !(await Promise.all(peers().map(peer => peer.replicatesFrom(server)))).includes(false)
   }
 
-  async #factsOf(ask: Ask, row: Row): Promise<Facts> {
-    const askedAt = this.#context.clock.now()
+  async #factsOf(query: RunQuery, row: Row): Promise<Facts> {
+    const queriedAt = this.#context.clock.now()
     // With one node there is nothing to route, so its first statement need not wait for these internal queries.
     if (this.#context.peers().length === 0) return ALONE
     const state = `${row.life} ${row.read_only}`
     const known = this.#facts.state === state ? this.#facts : undefined
-    if (known !== undefined && askedAt - known.askedAt < REPLICATION_MS) return known
-    const keepsGroup = known !== undefined && askedAt - known.groupAskedAt < GROUP_MS
-    const group = keepsGroup ? known.group : variablesIn(row.own === undefined ? [] : await ask(GROUP))
+    if (known !== undefined && queriedAt - known.queriedAt < REPLICATION_MS) return known
+    const keepsGroup = known !== undefined && queriedAt - known.groupQueriedAt < GROUP_MS
+    const group = keepsGroup ? known.group : variablesIn(row.own === undefined ? [] : await query(GROUP))
     // Only a restart changes the filter of the binary log.
-    const logFilters = known?.logFilters ?? (keepsGroup ? undefined : await askLogFilters(ask, row, isServerError))
-    const replication = await askReplication(ask, row, isServerError)
-    this.#facts = { ...replication, state, askedAt, logFilters, group, groupAskedAt: keepsGroup ? known.groupAskedAt : askedAt }
+    const logFilters = known?.logFilters ?? (keepsGroup ? undefined : await queryLogFilters(query, row, isServerError))
+    const replication = await queryReplication(query, row, isServerError)
+    this.#facts = {
+      ...replication,
+      state,
+      queriedAt,
+      logFilters,
+      group,
+      groupQueriedAt: keepsGroup ? known.groupQueriedAt : queriedAt,
+    }
     return this.#facts
   }
 

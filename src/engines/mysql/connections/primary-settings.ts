@@ -4,7 +4,7 @@
  */
 import type { Clock } from '../../../core/support/clock.js'
 import { isServerError } from '../driver/driver-errors.js'
-import type { Ask, Row } from '../server/internal-queries.js'
+import type { Row, RunQuery } from '../server/internal-queries.js'
 import { adopt, type LoginSettings } from '../server/session-settings.js'
 
 /** A replica that cannot have the primary's settings is tried again after this time. */
@@ -43,10 +43,10 @@ export class NodeSettings {
    * Gives a connection for reads the primary's settings. `own`: those of its login. Resolves to `undefined` while the
    * primary's are not known. Rejects if the server cannot have them.
    */
-  async forReads(ask: Ask, own: LoginSettings | undefined): Promise<{ source: LoginSettings; values: Row } | undefined> {
+  async forReads(query: RunQuery, own: LoginSettings | undefined): Promise<{ source: LoginSettings; values: Row } | undefined> {
     const source = this.#wanted
     if (source === undefined) return undefined
-    const values = own === undefined ? 'it does not report its settings' : await adopt(ask, own, source, isServerError)
+    const values = own === undefined ? 'it does not report its settings' : await adopt(query, own, source, isServerError)
     if (typeof values !== 'string') return { source, values }
     this.#misfit = { reason: values, key: source.key, until: this.#clock.now() + MISFIT_MS }
     this.#onMisfit()

@@ -58,9 +58,9 @@ export class Traces {
 
   #against({ kind, state, words, callsCode }: Statement, seesId: boolean): string | undefined {
     if (this.#foreign === 'found-rows') {
-      const asks = callsCode || words?.includes('found_rows') !== false
-      if (asks || (kind === 'read' && state === 'none')) this.#foreign = 'none'
-      return asks ? CLEAR_FOUND_ROWS : undefined
+      const readsFoundRows = callsCode || words?.includes('found_rows') !== false
+      if (readsFoundRows || (kind === 'read' && state === 'none')) this.#foreign = 'none'
+      return readsFoundRows ? CLEAR_FOUND_ROWS : undefined
     }
     if (state === 'none' && kind !== 'read' && kind !== 'write') return undefined
     const keepsWarnings = kind === 'read' && words?.includes('from') === false

@@ -138,14 +138,14 @@ export class UnreplicatedTables {
     const { clock, onPrimary } = this.#context
     const tookMs = stopwatch(clock)
     try {
-      await onPrimary(async (ask, { db }) => {
-        const [askedAt, reasons] = [clock.now(), this.#reasons]
-        this.#add(await ask(tablesQuery(reasons > 0)), db ?? '')
+      await onPrimary(async (query, { db }) => {
+        const [queriedAt, reasons] = [clock.now(), this.#reasons]
+        this.#add(await query(tablesQuery(reasons > 0)), db ?? '')
         this.#listedReasons = reasons
         this.#hasListed = true
         this.#failures = 0
-        if (askedAt <= this.#changedAt) return
-        const listMs = Math.min(tookMs(), clock.now() - askedAt)
+        if (queriedAt <= this.#changedAt) return
+        const listMs = Math.min(tookMs(), clock.now() - queriedAt)
         this.#dueAt = clock.now() + Math.max(reasons > 0 ? FILTERED_MS : UNFILTERED_MS, listMs * LASTS_PER_MS)
       })
     } catch (error) {

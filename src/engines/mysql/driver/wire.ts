@@ -47,7 +47,7 @@ export class Wire {
   }
 
   /** Runs a statement of Tidemark's own, after all that were sent before. */
-  ask(sql: string): Promise<Row[]> {
+  query(sql: string): Promise<Row[]> {
     return new Promise((resolve, reject) => {
       this.connection.query({ sql, ...OWN_ROWS }, (error, rows) => (error ? reject(error) : resolve(rows as Row[])))
     })

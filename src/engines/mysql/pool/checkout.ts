@@ -136,7 +136,7 @@ export class Checkout extends SqlCheckout<MysqlTypes, HeldConnection> {
     if (heldConnection !== undefined) heldConnection.transaction.keepsSnapshot = this.#keepsSnapshot
     if (!heldConnection?.transaction.needsLatest || this.#keepsSnapshot !== undefined) return undefined
     // Asked before BEGIN: between two statements, the internal query would change FOUND_ROWS().
-    return heldConnection.lease.wire.ask(ISOLATION).then(
+    return heldConnection.lease.wire.query(ISOLATION).then(
       ([row]) => {
         this.#keepsSnapshot = row?.Value === 'REPEATABLE-READ'
         heldConnection.transaction.keepsSnapshot = this.#keepsSnapshot

@@ -56,7 +56,7 @@ export class Statements extends SqlStatements<MysqlTypes> {
       cluster.primary &&
       executor
         .targetOf(cluster.primary)
-        .own.run('catalog', CATALOG_MS, ({ wire, checked }) => work(sql => wire.ask(sql), checked.row))
+        .own.run('catalog', CATALOG_MS, ({ wire, checked }) => work(sql => wire.query(sql), checked.row))
     const onNewCode = () => {
       for (const node of cluster.nodes) executor.targetOf(node).resetConnections()
     }

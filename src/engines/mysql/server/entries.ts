@@ -13,7 +13,7 @@
  */
 import { createHash } from 'node:crypto'
 import { EXPIRY_MS, type ShownEntry } from '../../../core/commit-wait/entry.js'
-import type { Ask } from './internal-queries.js'
+import type { RunQuery } from './internal-queries.js'
 
 const [TEXT_BYTES, BITS_PER_BYTE] = [63, 7]
 /** For one look: so many new texts are read, and so many attempts are made at a slot that others want, too. */
@@ -37,20 +37,20 @@ const OLD_SLOTS = `${rows(4)} old WHERE ${OLD_OWNER} IS NOT NULL`
 const OLD = -1
 
 /** Takes a slot for as long as this connection lasts, and lets the server end the connection of a frozen process. */
-export async function takeSlot(ask: Ask): Promise<boolean> {
+export async function takeSlot(query: RunQuery): Promise<boolean> {
   for (let attempt = 0; attempt < ATTEMPTS; attempt++) {
-    const [free] = await ask(`SELECT n FROM ${SLOTS} WHERE IS_FREE_LOCK(${SLOT}) ORDER BY RAND() LIMIT 1`)
+    const [free] = await query(`SELECT n FROM ${SLOTS} WHERE IS_FREE_LOCK(${SLOT}) ORDER BY RAND() LIMIT 1`)
     if (free === undefined) break
-    const [row] = await ask(`SELECT GET_LOCK(${SLOT}, 0) AS taken FROM (SELECT ${Number(free.n)} AS n) slot`)
+    const [row] = await query(`SELECT GET_LOCK(${SLOT}, 0) AS taken FROM (SELECT ${Number(free.n)} AS n) slot`)
     if (Number(row?.taken) !== 1) continue
-    await ask(`SET SESSION wait_timeout = ${EXPIRY_MS / 1_000}`)
+    await query(`SET SESSION wait_timeout = ${EXPIRY_MS / 1_000}`)
     return true
   }
   return false
 }
 
 /** Replaces the text of this connection. Others see it once the connection has a slot. */
-export async function showText(ask: Ask, before: string | undefined, text: string): Promise<void> {
+export async function showText(query: RunQuery, before: string | undefined, text: string): Promise<void> {
   const locksOf = (each: string) => {
     const isSet = (bit: number) => (each.charCodeAt(Math.floor(bit / BITS_PER_BYTE)) >> (bit % BITS_PER_BYTE)) & 1
     return [...range(each.length * BITS_PER_BYTE).filter(isSet), sealOf(each)].map(part => partOf('CONNECTION_ID()', part))
@@ -58,41 +58,41 @@ export async function showText(ask: Ask, before: string | undefined, text: strin
   const [held, needed] = [before === undefined ? [] : locksOf(before).reverse(), locksOf(text)]
   const releases = held.filter(lock => !needed.includes(lock)).map(lock => `RELEASE_LOCK(${lock})`)
   const gets = needed.filter(lock => !held.includes(lock)).map(lock => `GET_LOCK(${lock}, 0)`)
-  await ask(`DO ${[...releases, ...gets].join(', ')}`)
+  await query(`DO ${[...releases, ...gets].join(', ')}`)
 }
 
 /** The entries of other connections, each text once. `likely`: texts to try first. */
-export async function shownEntries(ask: Ask, likely: readonly string[] = []): Promise<ShownEntry[]> {
+export async function shownEntries(query: RunQuery, likely: readonly string[] = []): Promise<ShownEntry[]> {
   const texts = [...new Set(['', ...likely])]
   for (let attempt = 0; ; attempt++) {
-    const owners = await ownersOf(ask, texts)
+    const owners = await ownersOf(query, texts)
     const unread = owners.get(0)
-    if (unread !== undefined && attempt < ATTEMPTS) texts.push(await textOf(ask, unread))
+    if (unread !== undefined && attempt < ATTEMPTS) texts.push(await textOf(query, unread))
     else {
-      const old = owners.delete(OLD) ? await oldEntries(ask) : []
+      const old = owners.delete(OLD) ? await oldEntries(query) : []
       return [...old, ...[...owners].map(([index, owner]) => ({ text: texts[index]!, by: `connection ${owner}` }))]
     }
   }
 }
 
 /** For each index in `texts`, one connection that has sealed that text. Index 0 also stands for unknown texts. */
-async function ownersOf(ask: Ask, texts: readonly string[]): Promise<Map<number, number>> {
+async function ownersOf(query: RunQuery, texts: readonly string[]): Promise<Map<number, number>> {
   const owner = `IS_USED_LOCK(${SLOT})`
   const cases = texts.map((text, index) => `WHEN IS_USED_LOCK(${partOf(`IFNULL(${owner}, 0)`, sealOf(text))}) THEN ${index}`)
-  const found = await ask(`SELECT CASE ${owner} ${cases.join(' ')} ELSE 0 END AS text, ${owner} AS owner
+  const found = await query(`SELECT CASE ${owner} ${cases.join(' ')} ELSE 0 END AS text, ${owner} AS owner
     FROM ${SLOTS} WHERE ${owner} <> CONNECTION_ID() UNION ALL SELECT ${OLD}, 0 FROM ${OLD_SLOTS} LIMIT 1000`)
   return new Map(found.map(row => [Number(row.text), Number(row.owner)]))
 }
 
-async function textOf(ask: Ask, owner: number): Promise<string> {
+async function textOf(query: RunQuery, owner: number): Promise<string> {
   const isSet = `1 - IS_FREE_LOCK(${partOf(String(owner), `bytes.n * ${BITS_PER_BYTE} + bits.n`)})`
-  const bytes = await ask(`SELECT SUM((${isSet}) << bits.n) AS code FROM ${rows(TEXT_BYTES)} bytes, ${rows(BITS_PER_BYTE)} bits
+  const bytes = await query(`SELECT SUM((${isSet}) << bits.n) AS code FROM ${rows(TEXT_BYTES)} bytes, ${rows(BITS_PER_BYTE)} bits
     GROUP BY bytes.n ORDER BY bytes.n LIMIT ${TEXT_BYTES}`)
   return String.fromCharCode(...bytes.map(({ code }) => Number(code)).filter(code => code > 0))
 }
 
-async function oldEntries(ask: Ask): Promise<ShownEntry[]> {
-  const found = await ask(
+async function oldEntries(query: RunQuery): Promise<ShownEntry[]> {
+  const found = await query(
     `SELECT ${OLD_OWNER} AS owner, ${oldNumber(12, 8)} AS servers, ${oldNumber(20, 14)} AS bound FROM ${OLD_SLOTS} LIMIT 4`,
   )
   return found.map(({ owner, servers, bound }) => ({

@@ -1,5 +1,5 @@
 /** Replication filters. A replica's GTID set includes the transactions that a filter has emptied, so it proves nothing of them. */
-import { type Ask, isMariadb, type Row } from './internal-queries.js'
+import { isMariadb, type Row, type RunQuery } from './internal-queries.js'
 
 /** The rules of one channel, or of one binary log, by their names in lower case: `replicate_ignore_table`, for example. */
 export type Filter = Readonly<Record<string, string>>
@@ -26,13 +26,13 @@ export function filtersIn(rows: readonly Row[]): Filter[] {
 }
 
 /** The filter of the server's binary log. `undefined`: the user may not ask. `isRefusal`: whether an error comes from the server. */
-export async function askLogFilters(
-  ask: Ask,
+export async function queryLogFilters(
+  query: RunQuery,
   server: Row,
   isRefusal: (error: unknown) => boolean,
 ): Promise<Filter[] | undefined> {
   for (const log of isMariadb(server) ? ['MASTER'] : ['BINARY LOG', 'MASTER']) {
-    const rows = await ask(`SHOW ${log} STATUS`).catch(error => (isRefusal(error) ? undefined : Promise.reject(error)))
+    const rows = await query(`SHOW ${log} STATUS`).catch(error => (isRefusal(error) ? undefined : Promise.reject(error)))
     if (rows !== undefined) return filtersIn(rows)
   }
   return undefined

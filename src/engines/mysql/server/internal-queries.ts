@@ -7,7 +7,7 @@
 export type Row = Readonly<Record<string, string | null | undefined>>
 
 /** Runs a statement on one connection, and resolves to its rows. */
-export type Ask = (sql: string) => Promise<readonly Row[]>
+export type RunQuery = (sql: string) => Promise<readonly Row[]>
 
 /** `UUID_SHORT()` holds the time of the server's start. So it tells two lives of a server apart. 16 million calls look like a restart. */
 const LIFE = "CONCAT_WS('/', @@global.server_id, @@hostname, @@port, UUID_SHORT() >> 24) AS life"

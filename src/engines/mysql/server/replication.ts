@@ -1,12 +1,12 @@
 /** Asks a server whether it replicates from another one. */
 import { type Filter, filtersIn, MARIADB_FILTER } from './filters.js'
 import {
-  type Ask,
   isMariadb,
   MARIADB_FOLLOWS,
   MARIADB_REPLICA_STATUS,
   REPLICA_STATUS,
   type Row,
+  type RunQuery,
   variablesIn,
 } from './internal-queries.js'
 
@@ -34,8 +34,8 @@ export function replayAgeMsOf({ follows, status }: Replication): number | undefi
 }
 
 /** `row`: the server's answer to `POSITION`. `isRefusal`: whether an error comes from the server. Others are thrown. */
-export async function askReplication(ask: Ask, row: Row, isRefusal: (error: unknown) => boolean): Promise<Replication> {
-  const orNothing = (sql: string) => ask(sql).catch(error => (isRefusal(error) ? undefined : Promise.reject(error)))
+export async function queryReplication(query: RunQuery, row: Row, isRefusal: (error: unknown) => boolean): Promise<Replication> {
+  const orNothing = (sql: string) => query(sql).catch(error => (isRefusal(error) ? undefined : Promise.reject(error)))
   const channels = await orNothing(isMariadb(row) ? MARIADB_REPLICA_STATUS : REPLICA_STATUS)
   if (channels === undefined) {
     const running = isMariadb(row) ? await orNothing(MARIADB_FOLLOWS) : undefined

@@ -2,7 +2,7 @@
  * The settings that shape an answer, as a connection has them after its login. The server has applied its defaults, the
  * driver's flags and `init_connect` by then. Tidemark asks for the result, and interprets none of them.
  */
-import { type Ask, isMariadb, type Row, transactionVariable } from './internal-queries.js'
+import { isMariadb, type Row, type RunQuery, transactionVariable } from './internal-queries.js'
 
 export interface LoginSettings {
   readonly values: Row
@@ -36,9 +36,9 @@ export function defaultsOn(server: Row): string {
   return `CRC32(CONCAT_WS('/', ${['init_connect', 'autocommit', ...namesOn(server)].map(name => `@@global.${name}`)}))`
 }
 
-export async function askSettings(ask: Ask, server: Row): Promise<LoginSettings> {
+export async function querySettings(query: RunQuery, server: Row): Promise<LoginSettings> {
   const columns = [...namesOn(server), ...CHARACTER_SETS].map(name => `@@${name} AS \`${name}\``)
-  const { offsets, ...values } = (await ask(`SELECT ${columns}, ${OFFSETS} AS offsets LIMIT 1`))[0]!
+  const { offsets, ...values } = (await query(`SELECT ${columns}, ${OFFSETS} AS offsets LIMIT 1`))[0]!
   return { values, offsets: offsets!, key: JSON.stringify([values, offsets]) }
 }
 
@@ -54,7 +54,7 @@ export function assignment(values: Row): string {
  * replica cannot answer as the primary would. `isRefusal`: whether an error comes from the server. Others are thrown.
  */
 export async function adopt(
-  ask: Ask,
+  query: RunQuery,
   own: LoginSettings,
   primary: LoginSettings,
   isRefusal: (error: unknown) => boolean,
@@ -67,8 +67,8 @@ export async function adopt(
   let reason = `its time_zone ${primary.values.time_zone} is not the primary's. Give both servers the same default_time_zone`
   for (const time_zone of [primary.values.time_zone, ...fixedZoneOf(primary)]) {
     try {
-      await ask(assignment({ ...values, time_zone }))
-      if ((await ask(`SELECT ${OFFSETS} AS offsets LIMIT 1`))[0]!.offsets === primary.offsets) return { ...values, time_zone }
+      await query(assignment({ ...values, time_zone }))
+      if ((await query(`SELECT ${OFFSETS} AS offsets LIMIT 1`))[0]!.offsets === primary.offsets) return { ...values, time_zone }
     } catch (error) {
       if (!isRefusal(error)) throw error
       reason = `it refuses the primary's settings (${(error as Error).message}). Give both servers the same time_zone and sql_mode`

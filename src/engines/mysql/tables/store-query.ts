@@ -17,7 +17,7 @@ export function storeQuery(executor: Executor<Lease, MysqlNode>, driver: Driver,
       signal.addEventListener('abort', () => lease.wire.cut(signal.reason))
       try {
         const reign = reignOf(node, lease)
-        const rows = await lease.wire.ask(driver.format(text, values.map(value => (value === REIGN ? reign : value)) as []))
+        const rows = await lease.wire.query(driver.format(text, values.map(value => (value === REIGN ? reign : value)) as []))
         return { rows: Array.isArray(rows) ? rows : [] }
       } finally {
         executor.inFlight.leave(use)

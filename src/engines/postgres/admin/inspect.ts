@@ -8,7 +8,7 @@ import { type CollationRow, type CollationVersions, collationsQuery, versionsIn 
 import { entriesIn, SHOWN_ENTRIES } from '../server/entries.js'
 import { FUNCTION_SCHEMA, type FunctionSchema, OWNER, serverFunction } from '../server/grants.js'
 import { failureKindOf } from './failure-kind.js'
-import { askRegion, type RegionFacts } from './region-facts.js'
+import { queryRegion, type RegionFacts } from './region-facts.js'
 
 /** A server's answers about itself: version, role, rights and settings. */
 export interface ServerFacts {
@@ -100,7 +100,7 @@ interface FactsRow {
 /** Asks a server for its {@link ServerFacts}, on a new connection, as the user in the server's URL. Never rejects. */
 export async function inspect(spec: PostgresNodeSpec, driver: Driver): Promise<Inspection> {
   try {
-    return { facts: await onConnection(spec, driver, ask) }
+    return { facts: await onConnection(spec, driver, queryFacts) }
   } catch (error) {
     if (error instanceof TooOldError) return { oldVersion: error.message }
     return { failure: { kind: failureKindOf(error), message: describeError(error), hotStandbyOff: isHotStandbyOff(error) } }
@@ -129,7 +129,7 @@ export async function onConnection<R>(
   }
 }
 
-async function ask(client: pg.Client): Promise<ServerFacts> {
+async function queryFacts(client: pg.Client): Promise<ServerFacts> {
   const { rows: versions } = await client.query<{ number: number }>(`select current_setting('server_version_num')::int as number`)
   const versionNumber = versions[0]!.number
   if (versionNumber < MIN_VERSION) throw new TooOldError(String(Math.floor(versionNumber / 10_000)))
@@ -149,7 +149,7 @@ async function ask(client: pg.Client): Promise<ServerFacts> {
     incarnation: `${row.system}/${row.started}`,
     entries: entriesIn(row.shown),
     collations: versionsIn((await client.query<CollationRow>(collationsQuery(versionNumber)).catch(() => ({ rows: [] }))).rows),
-    region: await askRegion(client, versionNumber, row.recovering),
+    region: await queryRegion(client, versionNumber, row.recovering),
   }
 }
 

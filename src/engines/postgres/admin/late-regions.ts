@@ -4,11 +4,11 @@ import { parseLineage } from '../../../core/position/lineage.js'
 import type { Driver } from '../driver/driver.js'
 import type { Server } from './group-by-region.js'
 import { onConnection, type ServerFacts } from './inspect.js'
-import { askPositions } from './region-facts.js'
+import { queryPositions } from './region-facts.js'
 
 /** Between continents, writes take less than a second to arrive. */
 const ARRIVAL_MS = 3_000
-const ASK_EVERY_MS = 250
+const POLL_EVERY_MS = 250
 
 interface RegionPrimary extends Server {
   readonly facts: ServerFacts & { readonly region: NonNullable<ServerFacts['region']> }
@@ -47,9 +47,9 @@ async function stillMissing(
   return onConnection(here.spec, driver, async client => {
     const deadline = performance.now() + ARRIVAL_MS
     for (;;) {
-      const left = lackedBy(await askPositions(client))
+      const left = lackedBy(await queryPositions(client))
       if (left.length === 0 || performance.now() > deadline) return left
-      await sleep(ASK_EVERY_MS)
+      await sleep(POLL_EVERY_MS)
     }
   })
 }

@@ -46,19 +46,23 @@ interface Place extends Omit<RegionFacts, 'subscriptions' | 'positions' | 'witho
  * Asks a server about its replication with other regions. Resolves to `undefined` if its database has no table
  * `tidemark_regions`.
  */
-export async function askRegion(client: pg.Client, versionNumber: number, isStandby: boolean): Promise<RegionFacts | undefined> {
+export async function queryRegion(
+  client: pg.Client,
+  versionNumber: number,
+  isStandby: boolean,
+): Promise<RegionFacts | undefined> {
   const { isInRegion, ...place } = (await client.query<Place>(PLACE)).rows[0]!
   if (!isInRegion) return undefined
   const nothing = { subscriptions: [], withoutRule: null, positions: new Map<string, bigint>() }
   if (isStandby || versionNumber < MIN_VERSION) return { ...nothing, missingStandbys: [], missingRights: [], hasOtherTool: true }
   const { rows: subscriptions } = await client.query<Subscription>(SUBSCRIPTIONS)
-  const positions = place.missingRights.includes('SELECT') ? nothing.positions : await askPositions(client)
+  const positions = place.missingRights.includes('SELECT') ? nothing.positions : await queryPositions(client)
   const { rows: unruled } = await client.query<WithoutRule>(WITHOUT_RULE)
   return { ...place, subscriptions, positions, withoutRule: unruled[0]!.tables }
 }
 
 /** Reads {@link RegionFacts.positions}. */
-export async function askPositions(client: pg.Client): Promise<ReadonlyMap<string, bigint>> {
+export async function queryPositions(client: pg.Client): Promise<ReadonlyMap<string, bigint>> {
   const { rows } = await client.query<{ lineage: string; position: string }>(
     'SELECT lineage, max(position)::text AS position FROM tidemark_regions GROUP BY lineage',
   )

@@ -55,7 +55,7 @@ export class ConnectionCheck {
     let timer = setDeadline()
     let held: { readonly row: CheckRow | undefined; readonly at: number } | undefined
 
-    const ask = async (internalQuery: InternalQuery) => {
+    const query = async (internalQuery: InternalQuery) => {
       const row: CheckRow | undefined = [await sendAndWait(connection, internalQuery)].flat().at(-1)?.rows[0]
       if (hold === undefined || held !== undefined) return row
 
@@ -67,7 +67,7 @@ export class ConnectionCheck {
     }
 
     try {
-      const { row, internalQueries, isPooled } = await this.#identify(processIdOf(connection), ask, !this.#tags.has(connection))
+      const { row, internalQueries, isPooled } = await this.#identify(processIdOf(connection), query, !this.#tags.has(connection))
       const identity = identityOf(row)
       const seen = observationOf(row, identity, sentAt, held?.row === row ? held.at : this.#clock.now())
       const writes = seen.role === 'primary' && seen.epoch !== undefined ? lineageOf(seen.system, seen.epoch) : undefined

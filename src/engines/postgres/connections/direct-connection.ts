@@ -165,9 +165,9 @@ export class DirectConnection {
   async #check(connection: OwnConnection): Promise<void> {
     const { connectTimeoutMs, identify, node } = this.#context
     const client = connection.client as unknown as Connection
-    const ask = async (query: InternalQuery) => [await sendAndWait(client, query)].flat().at(-1)?.rows[0]
+    const runQuery = async (query: InternalQuery) => [await sendAndWait(client, query)].flat().at(-1)?.rows[0]
     try {
-      const server = await connection.run(() => identify(processIdOf(client), ask, true), connectTimeoutMs)
+      const server = await connection.run(() => identify(processIdOf(client), runQuery, true), connectTimeoutMs)
       this.#dropIfOutdated()
       if (connection !== this.#connection) return
 

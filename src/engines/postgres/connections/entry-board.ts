@@ -1,7 +1,7 @@
 /** Keeps this process's entry of commit wait on its connection for position queries. */
 import type { EntryBoard } from '../../../core/commit-wait/entry.js'
 import { entriesIn, SHOW_ENTRY, SHOWN_ENTRIES, serverOf } from '../server/entries.js'
-import { askOwn } from './latest-query.js'
+import { runInternalQuery } from './latest-query.js'
 import type { OwnLease } from './lease.js'
 import type { PostgresNode } from './postgres-node.js'
 
@@ -11,7 +11,7 @@ type Row = { readonly shown: string | null }
 const shownOn = new WeakMap<object, string>()
 
 async function show(lease: OwnLease, text: string): Promise<void> {
-  if (shownOn.get(lease.connection) !== text) await askOwn(lease, 'tidemark_entry', SHOW_ENTRY, [text])
+  if (shownOn.get(lease.connection) !== text) await runInternalQuery(lease, 'tidemark_entry', SHOW_ENTRY, [text])
   shownOn.set(lease.connection, text)
 }
 
@@ -23,9 +23,9 @@ export const ENTRY_BOARD: EntryBoard<PostgresNode> = {
       const connection = lease.pooler === undefined ? lease.connection : undefined
       // Both are pipelined. The server still shows the entry before it reads the others.
       const showing = connection && show(lease, text)
-      const [[row]] = await Promise.all([askOwn<Row>(lease, 'tidemark_entries', LOOK), showing])
+      const [[row]] = await Promise.all([runInternalQuery<Row>(lease, 'tidemark_entries', LOOK), showing])
       return { incarnation: lease.incarnation, connection, others: entriesIn(row?.shown), isExplained: node.direct !== undefined }
     }),
   withdraw: async node => node.endOwn(),
-  read: async node => entriesIn((await node.askBehindMonitor<Row>(LOOK))[0]?.shown),
+  read: async node => entriesIn((await node.queryBehindMonitor<Row>(LOOK))[0]?.shown),
 }

@@ -10,7 +10,7 @@ import { isServerError } from '../driver/driver-errors.js'
 import { isFlushed, noteFlushed } from '../server/flushed-lsn.js'
 import { endOfLastRecord, parseLsn } from '../server/lsn.js'
 import { lastRows } from './kept-plan.js'
-import { askOwn } from './latest-query.js'
+import { runInternalQuery } from './latest-query.js'
 import type { OwnLease } from './lease.js'
 
 const FLUSHED = 'SELECT pg_catalog.pg_current_wal_flush_lsn() AS flushed'
@@ -37,7 +37,7 @@ export async function flushWal(lease: OwnLease, offset: bigint): Promise<boolean
   const { connection, identity, incarnation } = lease
   let text: string | undefined
   try {
-    const { flushed, inserted, level } = (await askOwn<Gap>(lease, 'tidemark_gap', GAP))[0]!
+    const { flushed, inserted, level } = (await runInternalQuery<Gap>(lease, 'tidemark_gap', GAP))[0]!
     noteFlushed(incarnation, flushed)
     // After a crash or a restore, a token may lie beyond the end of the WAL.
     if (isFlushed(incarnation, offset) || isFlushed(incarnation, endOfLastRecord(parseLsn(inserted), identity))) return false

@@ -15,7 +15,7 @@ import type { NodeViews } from '../../../core/node/node-view.js'
 import { codeOf } from '../driver/driver-errors.js'
 import { ServerReplacedError } from '../server/answerer.js'
 import { ConnectionView } from '../server/connection-view.js'
-import { type Ask, type IdentifiedServer, identifyServer } from '../server/internal-queries.js'
+import { type IdentifiedServer, identifyServer, type RunQuery } from '../server/internal-queries.js'
 import { OWN_TYPES } from '../server/own-types.js'
 import { identifyPlainly } from '../server/plain-queries.js'
 import { type CheckRow, isSameStart, startOf } from '../server/position-query.js'
@@ -24,7 +24,7 @@ import type { SearchPath } from '../statement/index.js'
 import type { SettingsWatch } from './settings-watch.js'
 
 /** Identifies the server behind a pool's connection. `isNew`: nobody has used the connection yet. */
-export type Identify = (processID: number | undefined, ask: Ask, isNew: boolean) => Promise<IdentifiedServer>
+export type Identify = (processID: number | undefined, runQuery: RunQuery, isNew: boolean) => Promise<IdentifiedServer>
 
 /** Runs `work` on a new connection, as the user of the option `monitor`. */
 export type AsMonitor = <T>(work: (client: pg.Client) => Promise<T>) => Promise<T>
@@ -57,34 +57,34 @@ export class Identifier {
   }
 
   /** For the monitor's connection. */
-  async ofMonitor(processID: number | undefined, ask: Ask): Promise<IdentifiedServer> {
+  async ofMonitor(processID: number | undefined, runQuery: RunQuery): Promise<IdentifiedServer> {
     const check = this.#checks.monitor
-    const askSettings = () => this.#askSettings('monitor', ask)
+    const querySettings = () => this.#querySettings('monitor', runQuery)
 
     // Both queries share a round trip, except through a pooler (`send/plan.ts`).
-    const identifying = this.#identify(processID, ask, check)
-    const [server] = await Promise.all([identifying, check.wasDirect ? askSettings() : identifying.then(askSettings)])
+    const identifying = this.#identify(processID, runQuery, check)
+    const [server] = await Promise.all([identifying, check.wasDirect ? querySettings() : identifying.then(querySettings)])
     this.noteView('monitor', server.row)
     return server
   }
 
   /** For the application's connections. A used connection may have its user's search path, which says nothing of the node. */
-  readonly ofApplication: Identify = async (processID, ask, isNew) => {
-    const server = await this.#identify(processID, ask, this.#checks.application)
+  readonly ofApplication: Identify = async (processID, runQuery, isNew) => {
+    const server = await this.#identify(processID, runQuery, this.#checks.application)
     if (isNew) {
-      await this.#askSettings('application', ask)
+      await this.#querySettings('application', runQuery)
       this.noteView('application', server.row)
       this.applicationPath = server.row.search_path
     }
-    return this.#completed(await asLoginRole(server, processID, ask))
+    return this.#completed(await asLoginRole(server, processID, runQuery))
   }
 
   /** For Tidemark's other pools. They lack the application's set-up. */
   forOwnPool(): Identify {
     const check = new RememberedCheck()
-    return async (processID, ask) => {
-      const server = await this.#identify(processID, ask, check)
-      return this.#completed(await asLoginRole(server, processID, ask))
+    return async (processID, runQuery) => {
+      const server = await this.#identify(processID, runQuery, check)
+      return this.#completed(await asLoginRole(server, processID, runQuery))
     }
   }
 
@@ -92,17 +92,17 @@ export class Identifier {
     this.#cluster.noteView(this.#node, kind, new ConnectionView(row, this.#settings.samples[kind]))
   }
 
-  async #askSettings(kind: keyof NodeViews, ask: Ask): Promise<void> {
-    await this.#settings.connected(kind, <Row>(text: string) => ask({ text, types: OWN_TYPES }) as Promise<Row | undefined>)
+  async #querySettings(kind: keyof NodeViews, runQuery: RunQuery): Promise<void> {
+    await this.#settings.connected(kind, <Row>(text: string) => runQuery({ text, types: OWN_TYPES }) as Promise<Row | undefined>)
   }
 
-  async #identify(processID: number | undefined, ask: Ask, check = new RememberedCheck()): Promise<IdentifiedServer> {
-    if (this.#refusal !== undefined) return identifyPlainly(processID, ask, this.#refusal)
+  async #identify(processID: number | undefined, runQuery: RunQuery, check = new RememberedCheck()): Promise<IdentifiedServer> {
+    if (this.#refusal !== undefined) return identifyPlainly(processID, runQuery, this.#refusal)
     try {
-      return await check.identify(processID, ask)
+      return await check.identify(processID, runQuery)
     } catch (error) {
       if (!REFUSALS.has(codeOf(error))) throw error
-      const server = await identifyPlainly(processID, ask, (error as Error).message)
+      const server = await identifyPlainly(processID, runQuery, (error as Error).message)
       if (!server.row.recovering) this.#refusal = server.row.refusal
       return server
     }
@@ -159,9 +159,15 @@ export class Identifier {
  * statements in one text form a transaction, so the hook's role is back afterwards, also after an error. The connection's later
  * position queries remain those that the hook's role may run.
  */
-async function asLoginRole(server: IdentifiedServer, processID: number | undefined, ask: Ask): Promise<IdentifiedServer> {
+async function asLoginRole(
+  server: IdentifiedServer,
+  processID: number | undefined,
+  runQuery: RunQuery,
+): Promise<IdentifiedServer> {
   if (server.row.may_see || !server.row.can_leave_role) return server
 
-  const { row } = await identifyServer(processID, query => ask({ ...query, text: `SET LOCAL role TO DEFAULT; ${query.text}` }))
+  const { row } = await identifyServer(processID, query =>
+    runQuery({ ...query, text: `SET LOCAL role TO DEFAULT; ${query.text}` }),
+  )
   return row.may_see ? { ...server, row: { ...row, search_path: server.row.search_path } } : server
 }

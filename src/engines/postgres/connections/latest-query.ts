@@ -60,12 +60,17 @@ export function onLease<T>(
 }
 
 /** Runs a query of Tidemark's own, as the prepared statement `name`. Not through a pooler: its next session may lack that. */
-export async function askOwn<R>(lease: OwnLease, name: string, text: string, values?: readonly (string | null)[]): Promise<R[]> {
+export async function runInternalQuery<R>(
+  lease: OwnLease,
+  name: string,
+  text: string,
+  values?: readonly (string | null)[],
+): Promise<R[]> {
   const input = { text, types: OWN_TYPES, ...(values && { values: [...values] }), ...(lease.pooler === undefined && { name }) }
   return (await sendAndWait(lease.connection, input)).rows
 }
 
-export async function askLatest({ connection, internalQueries, identity }: OwnLease, clock: Clock): Promise<LatestAnswer> {
+export async function queryLatest({ connection, internalQueries, identity }: OwnLease, clock: Clock): Promise<LatestAnswer> {
   const sentAt = clock.now()
   const { position, positionError } = await new Promise<Reply>(resolve => {
     sendPlan(connection, planPositionQuery(internalQueries.latest), undefined, resolve)

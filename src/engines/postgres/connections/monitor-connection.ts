@@ -80,7 +80,7 @@ export class MonitorConnection {
    */
   probe(deadline: number, connectBy: number): Promise<Observation> {
     if (this.#mustRenew) this.#close()
-    return this.#open === undefined ? this.#connect(deadline, connectBy) : this.#ask(this.#open, deadline)
+    return this.#open === undefined ? this.#connect(deadline, connectBy) : this.#queryPosition(this.#open, deadline)
   }
 
   /** Has the next `probe` open a new connection. */
@@ -102,7 +102,7 @@ export class MonitorConnection {
     this.#close()
   }
 
-  async #ask({ client, identity, internalQueries }: Monitoring, deadline: number): Promise<Observation> {
+  async #queryPosition({ client, identity, internalQueries }: Monitoring, deadline: number): Promise<Observation> {
     try {
       const sentAt = this.#clock.now()
       const internalQuery = this.#cluster.needsDecisions(this.#node) ? internalQueries.check : internalQueries.position
@@ -132,9 +132,9 @@ export class MonitorConnection {
     client.on('end', () => this.#close(client))
     try {
       const sentAt = this.#clock.now()
-      const ask = async (internalQuery: InternalQuery) =>
+      const query = async (internalQuery: InternalQuery) =>
         [await this.#within(deadline, client.query<CheckRow>({ ...internalQuery }), client)].flat().at(-1)?.rows[0]
-      const { row, internalQueries, isPooled } = await this.#identifier.ofMonitor(processIdOf(client), ask)
+      const { row, internalQueries, isPooled } = await this.#identifier.ofMonitor(processIdOf(client), query)
       // `send/plan.ts` says why nothing may be pipelined through a pooler.
       if (isPooled) setPipelined(client, false)
       const identity = identityOf(row)

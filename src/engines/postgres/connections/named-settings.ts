@@ -58,11 +58,11 @@ export class NamedSettings implements SettingsCheck {
 
   ready(names: readonly string[]): Promise<unknown> | undefined {
     for (const name of names) if (this.#names.size < MAX_NAMES) this.#names.add(name)
-    const unasked = this.#context.nodes().filter(({ node, settings }) => {
+    const unsampled = this.#context.nodes().filter(({ node, settings }) => {
       const named = settings.samples.application?.named
       return node.usable && settings.isOn && names.some(name => !named?.has(name) && this.#names.has(name))
     })
-    return unasked.length === 0 ? undefined : Promise.all(unasked.map(({ settings }) => settings.refresh()))
+    return unsampled.length === 0 ? undefined : Promise.all(unsampled.map(({ settings }) => settings.refresh()))
   }
 
   /** The line shows no value, since a setting may hold a secret. */

@@ -44,7 +44,7 @@ export async function probePoolMode(first: pg.ClientBase, second: pg.ClientBase,
 }
 
 async function collectProcessIds(client: pg.ClientBase, ids: Set<string>): Promise<void> {
-  for (let asked = 0; asked < 2; asked++) {
+  for (let attempt = 0; attempt < 2; attempt++) {
     const rows = await lastRows<{ readonly id: string }>(client, SESSION_ID)
     for (const { id } of rows) ids.add(id)
   }

@@ -20,7 +20,7 @@ export class PoolProbe {
   readonly #connections: Connections
   readonly #clock: Clock
   readonly #timeoutMs: number
-  #isAsking = false
+  #isQuerying = false
 
   /** `timeoutMs`: after this time without an answer, the connection is closed. */
   constructor(connections: Connections, clock: Clock, timeoutMs: number) {
@@ -35,16 +35,16 @@ export class PoolProbe {
    *
    * `discard`: close the connection afterwards. Default false.
    */
-  async ask(deadline: number, discard = false): Promise<PoolAnswer> {
-    if (this.#isAsking) throw new Error('the pool has not answered the last position query')
-    this.#isAsking = true
-    const answer = this.#ask(discard).finally(() => {
-      this.#isAsking = false
+  async probe(deadline: number, discard = false): Promise<PoolAnswer> {
+    if (this.#isQuerying) throw new Error('the pool has not answered the last position query')
+    this.#isQuerying = true
+    const answer = this.#queryPosition(discard).finally(() => {
+      this.#isQuerying = false
     })
     return byDeadline(answer, deadline, this.#clock)
   }
 
-  #ask(discard: boolean): Promise<PoolAnswer> {
+  #queryPosition(discard: boolean): Promise<PoolAnswer> {
     return this.onLease(async lease => {
       const sentAt = this.#clock.now()
       const row = (await sendAndWait(lease.connection, { ...lease.internalQueries.check })).rows[0] as CheckRow

@@ -23,14 +23,14 @@ import { planPositionQuery } from '../send/plan.js'
 import { isFlushed } from '../server/flushed-lsn.js'
 import { observationOf, type PositionRow, type ServerIdentity } from '../server/position-query.js'
 import { withSearchPath } from '../statement/catalog-query.js'
-import type { AskCatalog, CatalogQuery } from '../statement/index.js'
+import type { CatalogQuery, RunCatalogQuery } from '../statement/index.js'
 import { Connections, PIPELINED } from './connections.js'
 import { DecisionKeeper } from './decision-keeper.js'
 import { DirectConnection } from './direct-connection.js'
 import { flushWal } from './flush-wal.js'
 import { type AsMonitor, Identifier } from './identifier.js'
 import { lastRows, withKeptPlan } from './kept-plan.js'
-import { askLatest, onLease } from './latest-query.js'
+import { onLease, queryLatest } from './latest-query.js'
 import type { Lease, LeaseCallback, OwnLease } from './lease.js'
 import { MonitorConnection } from './monitor-connection.js'
 import { PoolProbe } from './pool-probe.js'
@@ -122,7 +122,7 @@ export class PostgresNode implements EngineNode<Lease> {
       cluster: this.#cluster,
       clock: this.#clock,
       user: () => new this.#driver.Client(config).user ?? '',
-      askMonitor: async <Row>(text: string, name?: string) => (await this.askBehindMonitor<Row>(text, name))[0],
+      queryMonitor: async <Row>(text: string, name?: string) => (await this.queryBehindMonitor<Row>(text, name))[0],
       onPool: work =>
         new PoolProbe(this.#connections, this.#clock, this.connectTimeoutMs).onLease(({ connection }) =>
           work(async text => (await sendAndWait(connection, { text, types: OWN_TYPES })).rows[0]),
@@ -210,7 +210,7 @@ export class PostgresNode implements EngineNode<Lease> {
   }
 
   latest(timeoutMs: number): Promise<LatestAnswer> {
-    return this.forLatest(timeoutMs, lease => askLatest(lease, this.#clock))
+    return this.forLatest(timeoutMs, lease => queryLatest(lease, this.#clock))
   }
 
   async flush(offset: bigint, timeoutMs: number): Promise<boolean> {
@@ -297,13 +297,13 @@ export class PostgresNode implements EngineNode<Lease> {
    * Runs a query of Tidemark's own on a new connection, and returns the rows of the last statement in `text`. Rejects
    * with the error, or at the deadline.
    */
-  ask<R extends pg.QueryResultRow>(text: string, timeoutMs: number): Promise<R[]> {
+  query<R extends pg.QueryResultRow>(text: string, timeoutMs: number): Promise<R[]> {
     const work = async (client: pg.Client) => [...(await lastRows<R>(client, text))]
     return onOwnConnection(this.#driver, this.spec.clientConfig, timeoutMs, this.#clock, work)
   }
 
-  /** As {@link ask}, for several queries, on a connection that calls in quick succession share. */
-  askMany<T>(work: (ask: AskCatalog) => Promise<T>, timeoutMs: number, options?: OwnQueryOptions): Promise<T> {
+  /** As {@link query}, for several queries, on a connection that calls in quick succession share. */
+  queryMany<T>(work: (query: RunCatalogQuery) => Promise<T>, timeoutMs: number, options?: OwnQueryOptions): Promise<T> {
     const asMonitor = this.prefersMonitorUser
     if (asMonitor) this.#lookUpsAsMonitor ??= new SharedConnection(this.#driver, this.#monitorConfig, this.#clock)
 
@@ -317,14 +317,14 @@ export class PostgresNode implements EngineNode<Lease> {
    * Runs a quick query of Tidemark's own on the monitor's connection. While the monitor has none, a free connection of
    * the pool serves. Rejects if there is neither. `kept`: see `CatalogSource`.
    */
-  askBehindMonitor<R>(text: string, kept?: CatalogQuery | string): Promise<readonly R[]> {
+  queryBehindMonitor<R>(text: string, kept?: CatalogQuery | string): Promise<readonly R[]> {
     // One at a time, so that the monitor never waits behind more than one.
-    const rows = this.#lastBehindMonitor.then(() => this.#askBehindMonitor<R>(text, kept))
+    const rows = this.#lastBehindMonitor.then(() => this.#queryBehindMonitor<R>(text, kept))
     this.#lastBehindMonitor = rows.catch(() => {})
     return rows
   }
 
-  async #askBehindMonitor<R>(text: string, kept: CatalogQuery | string | undefined): Promise<readonly R[]> {
+  async #queryBehindMonitor<R>(text: string, kept: CatalogQuery | string | undefined): Promise<readonly R[]> {
     const monitor = await this.#monitor.whenOpen()
     if (monitor?.isPooled === false && kept !== undefined) {
       if (typeof kept !== 'string') return withKeptPlan(monitor.client, kept)
@@ -380,10 +380,10 @@ export class PostgresNode implements EngineNode<Lease> {
       return void this.#runWithProcessId(lease, 'SELECT pg_terminate_backend($1)').catch(() => {})
 
     const { connection, pooler } = lease
-    const asked = this.cancel(lease, pooler && POOLED_CANCEL_MS).catch(() => {})
-    this.#connections.closeAfter(connection, asked)
-    if (pooler !== undefined) this.#cancelling.set(connection, asked)
-    await settleWithin(this.#clock, CONFIRM_MS, () => asked)
+    const cancelling = this.cancel(lease, pooler && POOLED_CANCEL_MS).catch(() => {})
+    this.#connections.closeAfter(connection, cancelling)
+    if (pooler !== undefined) this.#cancelling.set(connection, cancelling)
+    await settleWithin(this.#clock, CONFIRM_MS, () => cancelling)
   }
 
   /** If the commit on this connection waits for standbys, asks the server to stop waiting. The commit stands. */
@@ -413,9 +413,9 @@ export class PostgresNode implements EngineNode<Lease> {
     if (this.spec.balanced || monitor?.identity.incarnation !== incarnation || processID === undefined) {
       throw new Error('the monitor has no connection to this server')
     }
-    const ask = (client: pg.Client) => client.query(text, [processID])
-    if (!this.spec.hasMonitorUser) await ask(monitor.client)
-    else await onOwnConnection(this.#driver, this.spec.clientConfig, SYNC_WAIT_TIMEOUT_MS, this.#clock, ask)
+    const sendSignal = (client: pg.Client) => client.query(text, [processID])
+    if (!this.spec.hasMonitorUser) await sendSignal(monitor.client)
+    else await onOwnConnection(this.#driver, this.spec.clientConfig, SYNC_WAIT_TIMEOUT_MS, this.#clock, sendSignal)
   }
 
   /**

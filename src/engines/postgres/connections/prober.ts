@@ -70,7 +70,7 @@ export class Prober {
       return seen
     } catch (error) {
       if (error instanceof ConfigurationError) throw error
-      const seen = (await this.#askPool(error, deadline)) ?? this.#answeredSince(startedAt) ?? this.#aliveBy(error, startedAt)
+      const seen = (await this.#probePool(error, deadline)) ?? this.#answeredSince(startedAt) ?? this.#aliveBy(error, startedAt)
       if (seen === undefined) throw error
       if (!(error instanceof LateError)) {
         node.limitation = `does not let the monitor connect, so its position is queried through the application's pool. Reason: ${(error as Error)?.message}`
@@ -95,11 +95,11 @@ export class Prober {
   }
 
   /** `undefined`: the pool gave no answer, or would only repeat the monitor's failed attempt. */
-  async #askPool(error: unknown, deadline: number): Promise<Observation | undefined> {
+  async #probePool(error: unknown, deadline: number): Promise<Observation | undefined> {
     const { clock, connections, hasMonitorUser } = this.#context
     const mayConnect = isTurnedAway(error) && (hasMonitorUser || connections.pool.totalCount > 0)
     if (clock.now() >= deadline || !(mayConnect || connections.idleCount > 0)) return undefined
-    const answer = await this.#pool.ask(deadline).catch(() => undefined)
+    const answer = await this.#pool.probe(deadline).catch(() => undefined)
     return answer?.seen
   }
 
@@ -144,7 +144,7 @@ export class Prober {
     if (!compared.some(each => each.reachable && cluster.differenceOf(each) !== undefined)) return
     this.#reviewedAt = now
     settings.doubt()
-    this.#pool.ask(now + connectTimeoutMs, !isPrimary && !settings.isOn).then(
+    this.#pool.probe(now + connectTimeoutMs, !isPrimary && !settings.isOn).then(
       ({ row }) => identifier.noteView('application', row),
       () => {},
     )

@@ -24,7 +24,7 @@ import type { Clock } from '../../../core/support/clock.js'
 import { inBackground } from '../../../core/support/in-background.js'
 import { byDeadline } from '../driver/dialer.js'
 import { ConnectionView } from '../server/connection-view.js'
-import { type AskRow, askStamp, type SettingsSample, sampleSettings } from '../server/settings-sample.js'
+import { queryStamp, type RunRowQuery, type SettingsSample, sampleSettings } from '../server/settings-sample.js'
 
 const CHECK_EVERY_MS = 400
 /** A read waits at most this long for a sample. Its own client may hold the pool's last connection. */
@@ -36,9 +36,9 @@ export interface SettingsWatchContext {
   readonly clock: Clock
   /** The user of the application's connections. */
   user(): string
-  readonly askMonitor: AskRow
+  readonly queryMonitor: RunRowQuery
   /** Runs `work` on a connection of the application's pool. */
-  onPool(work: (ask: AskRow) => Promise<void>): Promise<void>
+  onPool(work: (query: RunRowQuery) => Promise<void>): Promise<void>
   /** Has the monitor's connection and those of the pool replaced, each before its next use. */
   replaceConnections(): void
 }
@@ -67,10 +67,10 @@ export class SettingsWatch {
   }
 
   /** Call it for each new connection, before its view is noted. Rejects if the connection fails. */
-  async connected(kind: keyof NodeViews, ask: AskRow): Promise<void> {
+  async connected(kind: keyof NodeViews, query: RunRowQuery): Promise<void> {
     if (!this.isOn) return
-    if (kind === 'monitor') await this.#askStamp(ask, true)
-    if (this.#isOutdated(kind)) await this.#sample(kind, ask)
+    if (kind === 'monitor') await this.#queryStamp(query, true)
+    if (this.#isOutdated(kind)) await this.#sample(kind, query)
   }
 
   /** Call it after each answer to the monitor. */
@@ -95,7 +95,7 @@ export class SettingsWatch {
   async refresh(): Promise<void> {
     const { clock, onPool } = this.#context
     if (this.#refreshing !== undefined || clock.now() - this.#failedAt < WAIT_MS) return this.#refreshing
-    const done = inBackground(() => onPool(ask => this.#sample('application', ask)))
+    const done = inBackground(() => onPool(query => this.#sample('application', query)))
       .catch(() => {
         this.#failedAt = clock.now()
       })
@@ -107,11 +107,11 @@ export class SettingsWatch {
   }
 
   async #check(): Promise<void> {
-    const { askMonitor, node } = this.#context
-    const isReplaced = await this.#askStamp(askMonitor, false)
+    const { queryMonitor, node } = this.#context
+    const isReplaced = await this.#queryStamp(queryMonitor, false)
     // A pool that the application has not used is not opened for this.
     if (node.views.application !== undefined && this.#isOutdated('application')) void this.refresh()
-    if (!isReplaced && this.#isOutdated('monitor')) await this.#sample('monitor', askMonitor)
+    if (!isReplaced && this.#isOutdated('monitor')) await this.#sample('monitor', queryMonitor)
   }
 
   #isOutdated(kind: keyof NodeViews): boolean {
@@ -119,9 +119,9 @@ export class SettingsWatch {
   }
 
   /** Resolves to whether the connections are being replaced. `isNew`: this one may lead to another server than the last. */
-  async #askStamp(ask: AskRow, isNew: boolean): Promise<boolean> {
+  async #queryStamp(query: RunRowQuery, isNew: boolean): Promise<boolean> {
     this.#user ??= this.#context.user()
-    const row = await askStamp(ask, this.#user)
+    const row = await queryStamp(query, this.#user)
     const [before, loadedAt, logins] = [this.#stamp, Number(row?.loaded_at ?? 0), row?.logins ?? null]
     // Behind a pooler each session has its own time, since each process loads the files itself.
     const isReloaded = before !== undefined && (isNew ? loadedAt !== before.loadedAt : loadedAt > before.loadedAt)
@@ -132,10 +132,10 @@ export class SettingsWatch {
     return hasOtherLogins
   }
 
-  async #sample(kind: keyof NodeViews, ask: AskRow): Promise<void> {
+  async #sample(kind: keyof NodeViews, query: RunRowQuery): Promise<void> {
     const { cluster, node } = this.#context
     const changes = this.#changes
-    const sample = await sampleSettings(ask, kind === 'application' ? [...(this.names ?? [])] : [])
+    const sample = await sampleSettings(query, kind === 'application' ? [...(this.names ?? [])] : [])
     this.samples[kind] = sample
     this.#sampledAt[kind] = changes
     const view = node.views[kind]

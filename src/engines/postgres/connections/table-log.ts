@@ -21,7 +21,7 @@ import { endOfLastRecord, formatLsn, parseLsn } from '../server/lsn.js'
 import { observationOf, type PositionRow } from '../server/position-query.js'
 import { FILES_QUERY, type FileRow, TableFiles } from '../server/table-files.js'
 import { CHANGES, MAY_READ_LOG } from '../server/table-log-grants.js'
-import { askOwn } from './latest-query.js'
+import { runInternalQuery } from './latest-query.js'
 import type { OwnLease } from './lease.js'
 
 /** Whether a table may be stored otherwise than as a heap. Its changes need not be in the log in a form that is known here. */
@@ -77,7 +77,7 @@ export class TableLog {
    * list those from its `xmax` on. So the next id is asked for, too.
    */
   async #begin(lease: OwnLease, from: bigint, { xmax, running }: Snapshot): Promise<LogAnswer> {
-    const { row, seen } = await this.#ask<BeginningRow>(lease, 'tidemark_log_begin', BEGINNING, '')
+    const { row, seen } = await this.#query<BeginningRow>(lease, 'tidemark_log_begin', BEGINNING, '')
     if (!row.may_read)
       throw new Error('the user lacks the privilege: on the primary, run the SQL that `npx --no tidemark grants --tables` prints')
     if (row.has_other_storage) throw new Error(OTHER_STORAGE)
@@ -95,7 +95,7 @@ export class TableLog {
     const missing = [...new Set(files)].filter(file => !this.#files.has(file))
     let found: readonly FileRow[] = []
     if (missing.length > 0) {
-      found = await askOwn<FileRow>(lease, 'tidemark_files', FILES_QUERY, [missing.join(',')])
+      found = await runInternalQuery<FileRow>(lease, 'tidemark_files', FILES_QUERY, [missing.join(',')])
       part = await this.#lines(lease, from)
       if (found.every(({ at }) => endOfLastRecord(parseLsn(at), lease.identity) <= part.to)) this.#files.learn(found)
     }
@@ -125,15 +125,15 @@ export class TableLog {
 
   async #lines(lease: OwnLease, from: bigint): Promise<Lines> {
     const columns = `c.read_to::text, c.records, ${HAS_OTHER_STORAGE} AS has_other_storage`
-    const { row, seen } = await this.#ask<ChangesRow>(lease, 'tidemark_log', columns, `, ${CHANGES}($1) c`, [formatLsn(from)])
+    const { row, seen } = await this.#query<ChangesRow>(lease, 'tidemark_log', columns, `, ${CHANGES}($1) c`, [formatLsn(from)])
     if (row.has_other_storage) throw new Error(OTHER_STORAGE)
     return { seen, to: parseLsn(row.read_to), lines: row.records?.split('\n').map(line => line.split(' ')) ?? [] }
   }
 
   /** Asks for `columns`, and in the same statement which server answers: through a pooler it may be another one by now. */
-  async #ask<R extends PositionRow>(lease: OwnLease, name: string, columns: string, from: string, values?: readonly string[]) {
+  async #query<R extends PositionRow>(lease: OwnLease, name: string, columns: string, from: string, values?: readonly string[]) {
     const sentAt = this.#clock.now()
-    const [row] = await askOwn<R>(
+    const [row] = await runInternalQuery<R>(
       lease,
       name,
       `SELECT q.*, ${columns} FROM (${lease.internalQueries.position.text}) q${from}`,

@@ -46,13 +46,13 @@ test('no ancestor reaches further than a later one', () => {
   ])
 })
 
-test('asks no server about the first timeline, or about an impossible one', async () => {
-  const neverAsked = new Proxy(pg, {
+test('queries no server about the first timeline, or about an impossible one', async () => {
+  const unusedDriver = new Proxy(pg, {
     get() {
       throw new Error('asked')
     },
   })
-  const read = (timeline: number) => readTimelineHistory(neverAsked, {}, timeline, 1_000, systemClock)
+  const read = (timeline: number) => readTimelineHistory(unusedDriver, {}, timeline, 1_000, systemClock)
   expect(await read(1)).toEqual({ timeline: 1, ancestors: [], source: 'replication-protocol' })
   for (const timeline of [0, -1, 1.5, Number.NaN, 2 ** 32]) expect(await read(timeline)).toBeUndefined()
 })

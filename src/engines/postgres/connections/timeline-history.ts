@@ -64,10 +64,10 @@ export async function readTimelineHistory(
   // ways.
   const first = clock.now() + timeoutMs / 2
   const replication: pg.ClientConfig & { replication: string } = { ...clientConfig, replication: 'database' }
-  const ancestors = await tryAsking(driver, replication, first, clock, client => askProtocol(client, timeline))
+  const ancestors = await tryQuery(driver, replication, first, clock, client => readByProtocol(client, timeline))
   if (ancestors !== undefined) return { timeline, ancestors, source: 'replication-protocol' }
-  return tryAsking(driver, clientConfig, deadline, clock, async (client): Promise<TimelineHistory | undefined> => {
-    const read = await askFile(client, timeline).catch(() => undefined)
+  return tryQuery(driver, clientConfig, deadline, clock, async (client): Promise<TimelineHistory | undefined> => {
+    const read = await readHistoryFile(client, timeline).catch(() => undefined)
     if (read !== undefined) return { timeline, ancestors: read, source: 'history-file' }
     const parent = await ancestorFromWalDirectory(sql => rowsOf(client, sql), timeline)
     return parent && { timeline, ancestors: [parent], source: 'wal-directory' }
@@ -111,7 +111,7 @@ export function parseTimelineHistory(text: string): readonly Ancestor[] {
  * have got its file through the archive, and the file may belong to another branch (PostgreSQL manual, "Streaming
  * Replication Protocol").
  */
-async function askProtocol(client: pg.Client, timeline: number): Promise<readonly Ancestor[] | undefined> {
+async function readByProtocol(client: pg.Client, timeline: number): Promise<readonly Ancestor[] | undefined> {
   const [system] = await rowsOf(client, 'IDENTIFY_SYSTEM')
   if (textOf(system?.timeline) !== String(timeline)) return undefined
   const [file] = await rowsOf(client, `TIMELINE_HISTORY ${timeline}`)
@@ -120,7 +120,7 @@ async function askProtocol(client: pg.Client, timeline: number): Promise<readonl
 }
 
 /** Reads the history file by SQL. From a primary only: a standby has no function that tells which timeline it replays. */
-async function askFile(client: pg.Client, timeline: number): Promise<readonly Ancestor[] | undefined> {
+async function readHistoryFile(client: pg.Client, timeline: number): Promise<readonly Ancestor[] | undefined> {
   const schema = (await rowsOf(client, `SELECT ${FUNCTION_SCHEMA} AS schema`))[0]?.schema as FunctionSchema | null
   const file = schema
     ? `(SELECT history FROM ${serverFunction(schema, true)})`
@@ -165,7 +165,7 @@ function textOf(value: unknown): string | undefined {
 }
 
 /** Asks on a new connection. Resolves to `undefined` when that fails, and at the deadline. */
-async function tryAsking<T>(
+async function tryQuery<T>(
   driver: Driver,
   config: pg.ClientConfig,
   deadline: number,

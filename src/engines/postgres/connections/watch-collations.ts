@@ -40,14 +40,14 @@ export function watchCollations(
     }
   }
 
-  function askIfNew(node: Node): void {
+  function checkIfNew(node: Node): void {
     const target = cluster.nodes.length > 1 && node.usable ? targetOf(node) : undefined
     const server = target?.monitoredServer
     if (target === undefined || server === undefined || versions.get(server.incarnation) !== undefined) return
 
     // A server that refuses the query counts as having no versions, and is not asked again.
     versions.set(server.incarnation, {})
-    inBackground(() => target.askBehindMonitor<CollationRow>(collationsQuery(server.version))).then(
+    inBackground(() => target.queryBehindMonitor<CollationRow>(collationsQuery(server.version))).then(
       rows => {
         versions.set(server.incarnation, versionsIn(rows))
         compare()
@@ -56,11 +56,11 @@ export function watchCollations(
     )
   }
 
-  for (const node of cluster.nodes) askIfNew(node)
+  for (const node of cluster.nodes) checkIfNew(node)
 
   let { primary } = cluster
   cluster.onChange(node => {
-    askIfNew(node)
+    checkIfNew(node)
     if (cluster.primary === primary) return
     primary = cluster.primary
     compare()

@@ -30,7 +30,7 @@ export function checkTls(config: pg.ClientConfig, driver: Driver, env = process.
   for (const [name = '', value = ''] of [...written.map(found => found.slice(1)), ...given]) {
     // An explicit `sslmode` decides over the other options that the driver knows, as in libpq.
     if (mode && /^ssl(mode|rootcert|cert|key|negotiation)?$/.test(name) && query.getAll(name).includes(value)) continue
-    if (!asks(name, String(value), isEncrypted)) continue
+    if (!requestsTls(name, String(value), isEncrypted)) continue
     const effect = isEncrypted ? "not verify the server's certificate" : 'connect without TLS'
     throw new ConfigurationError(`the driver would ignore the option "${name}" as it is written, and ${effect}; ${ADVICE}`)
   }
@@ -46,7 +46,7 @@ function isEncryptedBy(query: URLSearchParams, mode: string | undefined): boolea
   return query.get('sslnegotiation') === 'direct' || undefined
 }
 
-function asks(name: string, value: string, isEncrypted: boolean): boolean {
+function requestsTls(name: string, value: string, isEncrypted: boolean): boolean {
   if (/^channel[_-]?binding$/i.test(name)) return !isEncrypted && /require/i.test(value)
   if (!(NAME.test(name) || /^encrypt$/i.test(name)) || DECLINES.test(value)) return false
   if (/negotiation/i.test(name)) return !isEncrypted && /direct/i.test(value)

@@ -5,10 +5,10 @@ import { expect, onTestFinished, test } from 'vitest'
 import { VirtualClock } from '../../../core/support/virtual-clock.js'
 import { limitLogins } from './limit-logins.js'
 
-const ASK_FOR_PASSWORD = Buffer.from('R\0\0\0\x08\0\0\0\x03')
+const PASSWORD_REQUEST = Buffer.from('R\0\0\0\x08\0\0\0\x03')
 
 test('a login whose password function rejects leaves no timer', async () => {
-  const server = createServer(socket => socket.on('error', () => {}).once('data', () => socket.write(ASK_FOR_PASSWORD)))
+  const server = createServer(socket => socket.on('error', () => {}).once('data', () => socket.write(PASSWORD_REQUEST)))
   await once(server.listen(0, '127.0.0.1'), 'listening')
   onTestFinished(() => void server.close())
   const { address: host, port } = server.address() as AddressInfo

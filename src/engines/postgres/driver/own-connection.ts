@@ -67,7 +67,7 @@ export class OwnConnection {
    * Runs `query` after the earlier ones, and resolves to the rows of its last statement. Rejects after `timeoutMs`.
    * The connection closes after any error but a missing privilege, and after a few seconds without a query.
    */
-  async ask<R>(query: pg.QueryConfig | pg.QueryArrayConfig, timeoutMs: number): Promise<R[]> {
+  async query<R>(query: pg.QueryConfig | pg.QueryArrayConfig, timeoutMs: number): Promise<R[]> {
     const answer = Promise.all([this.#connected, this.#last]).then(() => this.client.query({ types: OWN_TYPES, ...query }))
     const last = answer.catch(() => {})
     this.#last = last

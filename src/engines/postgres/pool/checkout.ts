@@ -305,10 +305,10 @@ export class Checkout extends SqlCheckout<PostgresTypes, HeldConnection> {
       this.#isEnclosing = isEnclosed
       const heldConnection = this.heldConnection!
       try {
-        const asking = isEnclosed
+        const preparing = isEnclosed
           ? undefined
-          : (heldConnection.keepSettings() ?? heldConnection.askIsolation(statement().classified))
-        if (asking !== undefined) await asking
+          : (heldConnection.keepSettings() ?? heldConnection.queryIsolation(statement().classified))
+        if (preparing !== undefined) await preparing
         this.queue.throwIfAborted()
         if (watch.stop()) throw new Error('The cursor was closed before it was sent')
         if (!heldConnection.onPrimary) rewindOnFailure(submittable, willRetry, () => (watch.stop = watchForClose(submittable)))

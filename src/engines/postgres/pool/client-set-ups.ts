@@ -61,7 +61,7 @@ export class ClientSetUps {
     const { statement } = sent.classified
     const { result, error } = await new Promise<Reply>(resolve => {
       const settings = earlier && [earlier.forStatement]
-      sendStatement(lease, { input, values: valuesOf(sent), statement, asks: 'nothing', isGuarded: true, settings }, resolve)
+      sendStatement(lease, { input, values: valuesOf(sent), statement, fetches: 'nothing', isGuarded: true, settings }, resolve)
     })
     if (error === undefined) this.#answers.set(key, result!)
     return error

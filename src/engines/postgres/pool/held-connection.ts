@@ -13,9 +13,9 @@ import type { Reply } from '../driver/steps.js'
 import { type Ending, holdRows, type Submittable, sendSubmittable, whenSettled } from '../driver/submittable.js'
 import type { PostgresTypes } from '../postgres-types.js'
 import { finish, Interrupt, type Sending } from '../send/interrupt.js'
-import type { Asks } from '../send/plan.js'
+import type { Fetches } from '../send/plan.js'
 import { endLongCommit, REMOTE_APPLY_LOCAL } from '../send/remote-apply.js'
-import { askPosition, positionIn, sendStatement } from '../send/send.js'
+import { positionIn, queryPosition, sendStatement } from '../send/send.js'
 import type { Statements } from '../send/statements.js'
 import { ServerReplacedError } from '../server/answerer.js'
 import { OWN_TYPES } from '../server/own-types.js'
@@ -111,7 +111,7 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
   }
 
   override carry(statement: ClientStatement<PostgresTypes>, effect: Effect) {
-    return effect === 'sets' ? byValues(statement, async asked => (await this.query(asked, true)).result) : copyOf(statement)
+    return effect === 'sets' ? byValues(statement, async query => (await this.query(query, true)).result) : copyOf(statement)
   }
 
   /** PostgreSQL fixes them at the first snapshot. */
@@ -184,13 +184,13 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
 
   protected send(statement: ClientStatement<PostgresTypes>, plan: StepPlan): Promise<StepAnswer<pg.QueryResult>> {
     if (!this.inTransaction) this.#hasReturnedError = false
-    const before = plan.policy?.remoteApply ? this.#sendOwn(REMOTE_APPLY_LOCAL) : this.askIsolation(statement.classified)
+    const before = plan.policy?.remoteApply ? this.#sendOwn(REMOTE_APPLY_LOCAL) : this.queryIsolation(statement.classified)
     const waits = before !== undefined && !isPipelined(this.lease.connection)
     return waits ? before.then(() => this.#send(statement, plan)) : this.#send(statement, plan)
   }
 
   /** Whether a transaction on a replica can move depends on its isolation level. Its first snapshot fixes that. */
-  askIsolation({ statement }: Classified): Promise<void> | undefined {
+  queryIsolation({ statement }: Classified): Promise<void> | undefined {
     const { transaction } = this
     if (this.onPrimary || !statement.takesSnapshot || transaction.keepsSnapshot !== undefined) return undefined
     return this.#sendOwn(ISOLATION, ({ rows }) => {
@@ -230,7 +230,7 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
     return this.onPrimary || statement.readOnly ? settings : [...(settings ?? []), 'SET TRANSACTION READ ONLY']
   }
 
-  #asksOf({ statement }: Classified, needsPosition: boolean): Asks {
+  #fetchesFor({ statement }: Classified, needsPosition: boolean): Fetches {
     // Another server may have taken over behind a pooler.
     const mayBeReplaced = this.lease.pooler !== undefined && !this.target.node.balanced
     if (mayBeReplaced && !this.inTransaction && statement.transactionAfter === 'open') return 'begin'
@@ -250,24 +250,24 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
       sending.interrupt ??= new Interrupt<Lease>(undefined, lease, target)
       sending.interrupt.abort(timeout)
     })
-    const asks = this.#asksOf(classified, needsPosition)
+    const fetches = this.#fetchesFor(classified, needsPosition)
     const settings = this.#settingsFor(classified)
     return new Promise(resolve => {
       const end = (reply: Reply) =>
         finish(sending, reply.error, failure => {
           this.timeout = timer?.stop()
-          const isReplaced = asks === 'begin' && !lease.pooler!.noteAnswer(reply.position as PooledRow, lease.identity)
+          const isReplaced = fetches === 'begin' && !lease.pooler!.noteAnswer(reply.position as PooledRow, lease.identity)
           const error = this.#errorOf(failure ?? (isReplaced ? new ServerReplacedError() : undefined), reply, classified)
-          const asked = asks === 'commit' || asks === 'bound' ? reply : undefined
-          const answer = this.#answerOf(error === undefined ? reply.result : undefined, error, asked)
+          const positionReply = fetches === 'commit' || fetches === 'bound' ? reply : undefined
+          const answer = this.#answerOf(error === undefined ? reply.result : undefined, error, positionReply)
           resolve(stopWatching === undefined ? answer : stopWatching().then(() => answer))
         })
       sendStatement(
         lease,
-        { input, values, timeoutMs: timer?.timeoutMs, statement: classified.statement, asks, settings },
+        { input, values, timeoutMs: timer?.timeoutMs, statement: classified.statement, fetches, settings },
         reply => {
           // The error of a request with several statements is told a moment later, perhaps after the server's last message.
-          const isSettled = asks !== 'nothing' || (settings !== undefined && hasAllAnswers(lease.connection))
+          const isSettled = fetches !== 'nothing' || (settings !== undefined && hasAllAnswers(lease.connection))
           if (!isSettled && reply.error !== undefined) whenSettled(lease.connection, reply.error, () => end(reply))
           else end(reply)
         },
@@ -304,7 +304,7 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
     this.transaction.kept.mayHaveOtherRole ||= maySetRole(sent) || (this.onPrimary && mayLeaveState)
   }
 
-  #answerOf(result: pg.QueryResult | undefined, error: unknown, asked?: Reply): StepAnswer<pg.QueryResult> {
+  #answerOf(result: pg.QueryResult | undefined, error: unknown, positionReply?: Reply): StepAnswer<pg.QueryResult> {
     this.#hasReturnedError ||= error !== undefined
     this.#hasFatalError ||= isServerError(error) ? breaksConnection(error) : rerouteReasonOf(error, true) !== undefined
     return {
@@ -315,7 +315,8 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
       isRefused: isServerError(error),
       // The server also answers ROLLBACK to the COMMIT of a failed transaction, and to ROLLBACK TO a savepoint.
       isRolledBack: result?.command === 'ROLLBACK',
-      position: () => (asked === undefined ? askPosition(this.transaction.kept) : positionIn(asked.position, this.lease)),
+      position: () =>
+        positionReply === undefined ? queryPosition(this.transaction.kept) : positionIn(positionReply.position, this.lease),
     }
   }
 }

@@ -33,10 +33,13 @@ export function copyOf(sent: Statement): Statement {
 }
 
 /** Asks for the values of the settings that `sent` has made. Returns the statement that makes them again. */
-export async function byValues(sent: Statement, ask: (internalQuery: Statement) => Promise<pg.QueryResult>): Promise<Statement> {
+export async function byValues(
+  sent: Statement,
+  query: (internalQuery: Statement) => Promise<pg.QueryResult>,
+): Promise<Statement> {
   const names = namesOf(sent)
-  const asked = names.map((_, at) => `pg_catalog.current_setting($${at + 1}, true)`)
-  const { rows } = await ask(own(sent, `SELECT ${asked.join(', ')}`, names))
+  const columns = names.map((_, at) => `pg_catalog.current_setting($${at + 1}, true)`)
+  const { rows } = await query(own(sent, `SELECT ${columns.join(', ')}`, names))
   const made = names.map((_, at) => `pg_catalog.set_config($${2 * at + 1}, $${2 * at + 2}, true)`)
   const values = names.flatMap((name, at) => [name, rows[0][at]])
   return own(sent, `SELECT ${made.join(', ')}`, values)

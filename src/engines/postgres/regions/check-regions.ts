@@ -31,9 +31,9 @@ interface Rights {
 export async function checkRegions(database: Database<Lease, PostgresNodeSpec, PostgresNode>, regions: number): Promise<void> {
   const { cluster, nodes } = database
   const primary = nodes.find(({ node }) => node === cluster.primary)
-  const ask = async <R extends object>(sql: string): Promise<R[]> =>
-    (await primary?.ask<R>(sql, CHECK_TIMEOUT_MS).catch(() => undefined)) ?? []
-  const [rights] = await ask<Rights>(RIGHTS)
+  const query = async <R extends object>(sql: string): Promise<R[]> =>
+    (await primary?.query<R>(sql, CHECK_TIMEOUT_MS).catch(() => undefined)) ?? []
+  const [rights] = await query<Rights>(RIGHTS)
   if (rights === undefined) return
   const grant = `GRANT SELECT, INSERT, DELETE ON tidemark_regions TO ${rights.user};`
   if (!rights.mayRead) {
@@ -46,12 +46,12 @@ export async function checkRegions(database: Database<Lease, PostgresNodeSpec, P
       `the database user lacks permission to write to tidemark_regions, so users who write here have to wait in other regions. On the primary of every region, run: ${grant}`,
     )
   }
-  for (const { name } of (await ask<Subscription>(SUBSCRIPTIONS)).filter(lacksPositions)) {
+  for (const { name } of (await query<Subscription>(SUBSCRIPTIONS)).filter(lacksPositions)) {
     database.warn(
       `the subscription ${name} replicates rows from another region, but not the table tidemark_regions, so reads may miss writes from that region. One subscription must replicate both: see docs/advanced/regions.md`,
     )
   }
-  const [unruled] = regions >= NEEDS_RULE ? await ask<WithoutRule>(WITHOUT_RULE) : []
+  const [unruled] = regions >= NEEDS_RULE ? await query<WithoutRule>(WITHOUT_RULE) : []
   if (unruled?.tables) {
     database.warn(
       `no rule decides which version of a row wins in ${unruled.tables}. With three regions, an older version can arrive last and replace the newer one, without any error. If users edit these rows, see docs/advanced/regions.md`,

@@ -14,17 +14,17 @@ import { BlockedReadError } from '../driver/driver-errors.js'
 
 /** A replica that is less behind releases a lock about when the primary does. */
 const BEHIND_MS = 1_000
-const ASK_EVERY_MS = 500
+const QUERY_EVERY_MS = 500
 export const WAITING_FOR_LOCKS =
   "SELECT pid FROM pg_catalog.pg_locks WHERE NOT granted AND locktype OPERATOR(pg_catalog.=) 'relation'"
 
 export function moveBlockedReads({ context, inFlight }: Executor<Lease, PostgresNode>): void {
   const { cluster, clock, nodes } = context
-  const askedAt = new WeakMap<Node, number>()
+  const queriedAt = new WeakMap<Node, number>()
   const look = async (node: Node, target: PostgresNode) => {
     const before = new Set(inFlight.readsOn(node))
     if (before.size === 0) return
-    const waiting = await target.askBehindMonitor<{ readonly pid: number }>(WAITING_FOR_LOCKS).catch(() => [])
+    const waiting = await target.queryBehindMonitor<{ readonly pid: number }>(WAITING_FOR_LOCKS).catch(() => [])
     for (const { lease } of inFlight.readsOn(node).filter(use => before.has(use))) {
       // Through a pooler, the process of a read is not known.
       if (!waiting.some(({ pid }) => pid === lease.identity.pid || lease.pooler !== undefined)) continue
@@ -36,9 +36,9 @@ export function moveBlockedReads({ context, inFlight }: Executor<Lease, Postgres
   cluster.onChange(node => {
     const now = clock.now()
     if (node.role !== 'replica' || node.balanced || node.inFlight === 0 || cluster.primary?.reachable !== true) return
-    if (now - (askedAt.get(node) ?? Number.NEGATIVE_INFINITY) < ASK_EVERY_MS) return
+    if (now - (queriedAt.get(node) ?? Number.NEGATIVE_INFINITY) < QUERY_EVERY_MS) return
     if ((cluster.stalenessMs(node, now) ?? 0) < BEHIND_MS) return
-    askedAt.set(node, now)
+    queriedAt.set(node, now)
     void look(node, nodes.get(node)!)
   })
 }

@@ -14,16 +14,16 @@ const WRITE = { kind: 'write', targets: [{ name: 'notes' }], isMulti: false } as
 const USUAL = { isPooled: false, isIdle: true, standsAlone: false, hasValues: true, isGuarded: false, needs: undefined }
 
 /** One line for each request. */
-function requestsFor(asks: Facts['asks'], facts: Partial<Facts> = {}): string[] {
-  const { requests } = planFor({ ...USUAL, asks, internalQueries, statement: READ, ...facts })
+function requestsFor(fetches: Facts['fetches'], facts: Partial<Facts> = {}): string[] {
+  const { requests } = planFor({ ...USUAL, fetches, internalQueries, statement: READ, ...facts })
   return requests.map(steps => steps.map(({ sql }) => sql?.text ?? 'STATEMENT').join('; '))
 }
 
-test('a write that is a whole request commits before its position is asked for', () => {
+test('a write that is a whole request commits before its position is queried', () => {
   expect(requestsFor('commit', { statement: WRITE, hasValues: false })).toEqual(['STATEMENT', '<capture>'])
 })
 
-test("a read's bound is asked for after the read", () => {
+test("a read's bound is queried after the read", () => {
   expect(requestsFor('bound')).toEqual(['STATEMENT', '<position>'])
 })
 
@@ -35,7 +35,7 @@ test('behind a pooler, a transaction keeps several reads and their position on o
   expect(requestsFor('server', { isPooled: true, standsAlone: true })).toEqual(['BEGIN', 'STATEMENT', '<position>', 'COMMIT'])
 })
 
-test('behind a pooler, the position is asked for in the request that commits', () => {
+test('behind a pooler, the position is queried in the request that commits', () => {
   expect(requestsFor('commit', { isPooled: true, statement: WRITE })).toEqual(['BEGIN; STATEMENT; COMMIT; <position>'])
   const commit = { isPooled: true, isIdle: false, statement: { ...READ, kind: 'end' } } as const
   expect(requestsFor('commit', commit)).toEqual(['STATEMENT; <position>'])
@@ -54,7 +54,7 @@ function allFacts(): Facts[] {
   const kinds = ['read', 'write', 'begin', 'end', 'session', 'unknown'] as const
   const shapes = [READ, WRITE, { ...READ, isMulti: true }]
   const choices: { [Name in keyof Facts]-?: readonly Facts[Name][] } = {
-    asks: ['nothing', 'commit', 'bound', 'server', 'which-server', 'fence', 'begin'],
+    fetches: ['nothing', 'commit', 'bound', 'server', 'which-server', 'fence', 'begin'],
     statement: kinds.flatMap(kind => shapes.map(shape => ({ ...shape, kind }))),
     internalQueries: [internalQueries],
     isPooled: [false, true],
@@ -89,6 +89,6 @@ test('for all facts, a statement that must be a whole request shares it with not
 
 test('behind a pooler, an open transaction keeps the checked session for a BEGIN that must be a whole request', () => {
   const facts = { ...USUAL, isPooled: true, standsAlone: true, hasValues: false, settings: ['SET LOCAL jit = off'] }
-  const { check } = planFor({ ...facts, asks: 'begin', internalQueries, statement: { ...READ, kind: 'begin' } })
+  const { check } = planFor({ ...facts, fetches: 'begin', internalQueries, statement: { ...READ, kind: 'begin' } })
   expect(check?.requests.map(steps => steps.map(({ sql }) => sql?.text))).toEqual([['BEGIN', '<position>']])
 })

@@ -23,10 +23,10 @@ import type { Statement } from '../statement/index.js'
  * - `fence`: behind a balanced address, the server's LSN before the read, and a bound after it.
  * - `begin`: behind a pooler, which server runs the transaction that the statement begins.
  */
-export type Asks = 'nothing' | 'commit' | 'bound' | 'server' | 'which-server' | 'fence' | 'begin'
+export type Fetches = 'nothing' | 'commit' | 'bound' | 'server' | 'which-server' | 'fence' | 'begin'
 
 export interface Facts {
-  readonly asks: Asks
+  readonly fetches: Fetches
   readonly statement: Pick<Statement, 'kind' | 'targets' | 'isMulti'>
   readonly internalQueries: InternalQueries
   readonly isPooled: boolean
@@ -86,9 +86,9 @@ function addSettings({ requests, isPipelined }: Plan, settings: readonly DriverS
 }
 
 function planStatement(facts: Facts): Plan {
-  const { asks, internalQueries, standsAlone } = facts
+  const { fetches, internalQueries, standsAlone } = facts
   if (facts.isGuarded) return planGuarded(facts)
-  switch (asks) {
+  switch (fetches) {
     case 'nothing':
     case 'commit':
       return facts.isPooled ? planPooledWrite(facts) : planWrite(facts)
@@ -99,7 +99,7 @@ function planStatement(facts: Facts): Plan {
       return planPooledBegin(facts)
     default: {
       // One request or one transaction reaches one server. Behind a balanced address, that may be the primary.
-      const steps = [...(asks === 'fence' ? [READ_ONLY] : []), ...around(facts, [STATEMENT])]
+      const steps = [...(fetches === 'fence' ? [READ_ONLY] : []), ...around(facts, [STATEMENT])]
       return standsAlone ? inTurn([BEGIN], ...steps.map(step => [step]), [COMMIT]) : inTurn(steps)
     }
   }
@@ -115,10 +115,10 @@ function planPooledBegin({ statement, internalQueries, standsAlone, hasValues }:
 }
 
 /** Puts the position queries around a read. Each statement takes its own snapshot, so the read sees what `before` says. */
-function around({ asks, internalQueries }: Facts, read: readonly DriverStep[]): readonly DriverStep[] {
-  if (asks === 'nothing') return read
-  if (asks === 'fence') return [{ role: 'before', sql: internalQueries.check }, ...read, position(internalQueries.check)]
-  return [...read, position(asks === 'which-server' ? internalQueries.whichServer : internalQueries.position)]
+function around({ fetches, internalQueries }: Facts, read: readonly DriverStep[]): readonly DriverStep[] {
+  if (fetches === 'nothing') return read
+  if (fetches === 'fence') return [{ role: 'before', sql: internalQueries.check }, ...read, position(internalQueries.check)]
+  return [...read, position(fetches === 'which-server' ? internalQueries.whichServer : internalQueries.position)]
 }
 
 /**
@@ -144,8 +144,8 @@ function planGuarded(facts: Facts): Plan {
  * a single write shares its request: BEGIN takes the write into its transaction, and COMMIT ends that. BEGIN comes second,
  * so that the write runs and fails as it would alone. Our COMMIT must never end a transaction of the application.
  */
-function planWrite({ asks, statement, internalQueries, isIdle, standsAlone, hasValues, needs }: Facts): Plan {
-  const capture = asks === 'commit' ? [position(internalQueries.capture)] : []
+function planWrite({ fetches, statement, internalQueries, isIdle, standsAlone, hasValues, needs }: Facts): Plan {
+  const capture = fetches === 'commit' ? [position(internalQueries.capture)] : []
   // In a request of its own, since it must also run after an error.
   if (needs === 'remote-apply') return pipelined([STATEMENT], [position(internalQueries.capture)], [END_REMOTE_APPLY])
   const isSingle = statement.targets.length > 0 && !standsAlone
@@ -159,11 +159,11 @@ function planWrite({ asks, statement, internalQueries, isIdle, standsAlone, hasV
  * Behind a pooler, only a query in the request of the COMMIT is certain to reach the server that has committed. Other
  * statements may not run in a transaction (VACUUM) or may end it (CALL). They go alone, and {@link planPositionQuery} follows.
  */
-function planPooledWrite({ asks, statement: { kind, targets }, internalQueries, isIdle, standsAlone }: Facts): Plan {
-  if (asks === 'nothing' || standsAlone) return ALONE
-  const ask = position(internalQueries.position)
-  if (isIdle === true && (targets.length > 0 || kind === 'read')) return inTurn([BEGIN, STATEMENT, COMMIT, ask])
-  return isIdle === false && kind === 'end' ? inTurn([STATEMENT, ask]) : ALONE
+function planPooledWrite({ fetches, statement: { kind, targets }, internalQueries, isIdle, standsAlone }: Facts): Plan {
+  if (fetches === 'nothing' || standsAlone) return ALONE
+  const positionQuery = position(internalQueries.position)
+  if (isIdle === true && (targets.length > 0 || kind === 'read')) return inTurn([BEGIN, STATEMENT, COMMIT, positionQuery])
+  return isIdle === false && kind === 'end' ? inTurn([STATEMENT, positionQuery]) : ALONE
 }
 
 /** Asks for the position alone. `rollsBack`: a failed transaction of Tidemark's own is open. */

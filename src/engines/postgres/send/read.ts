@@ -8,7 +8,7 @@ import { ServerReplacedError } from '../server/answerer.js'
 import { boundIn } from '../server/read-bound.js'
 import type { Statement } from '../statement/index.js'
 import { finish, type Sending } from './interrupt.js'
-import type { Asks } from './plan.js'
+import type { Fetches } from './plan.js'
 import { checkedIn, commitIn, sendStatement } from './send.js'
 
 export interface SendingRead extends Sending {
@@ -26,7 +26,7 @@ export interface SendingRead extends Sending {
   readonly fromAnyServer: boolean
 }
 
-const ASKS: Record<ReadForm, Asks> = { plain: 'nothing', settling: 'commit', bounded: 'bound', checked: 'fence' }
+const FETCHES: Record<ReadForm, Fetches> = { plain: 'nothing', settling: 'commit', bounded: 'bound', checked: 'fence' }
 
 /**
  * Sends a read, and gives its connection back when the read has ended. Rejects with what `failed` makes of the error.
@@ -41,20 +41,22 @@ export function sendRead(form: ReadForm, sending: SendingRead, failed: (error: u
   const pooler = sending.fromAnyServer || form === 'checked' ? undefined : lease.pooler
   const run = form === 'plain' && repeatable !== undefined ? pooler?.begin(repeatable) : undefined
   return new Promise<ReadAnswer<pg.QueryResult>>((resolve, reject) => {
-    const send = (asks: Asks): void =>
-      sendStatement(lease, { input: sending.input(), values, statement, asks, isGuarded, settings }, reply => take(reply, asks))
-    const take = ({ result, error, before, position }: Reply, asks: Asks) => {
+    const send = (fetches: Fetches): void =>
+      sendStatement(lease, { input: sending.input(), values, statement, fetches, isGuarded, settings }, reply =>
+        take(reply, fetches),
+      )
+    const take = ({ result, error, before, position }: Reply, fetches: Fetches) => {
       const row = position as PooledRow | undefined
-      if (asks === 'which-server' && row?.incarnation === null) return send('server')
+      if (fetches === 'which-server' && row?.incarnation === null) return send('server')
       run?.end()
       // After a read that fails, the server skips the rest of the request, and so does not say which server it is.
       const isReplaced = error === undefined && pooler?.noteAnswer(row, identity) === false
       finish(sending, isReplaced ? new ServerReplacedError() : error, failure => {
         if (failure !== undefined) return reject(failed(failure))
-        const bound = form === 'plain' ? undefined : asks === 'commit' ? commitIn(row, lease) : boundIn(row, identity)
+        const bound = form === 'plain' ? undefined : fetches === 'commit' ? commitIn(row, lease) : boundIn(row, identity)
         resolve({ result: result!, captured: bound, bound, checked: checkedIn(before) })
       })
     }
-    send(pooler === undefined ? ASKS[form] : run?.isQuick ? 'which-server' : 'server')
+    send(pooler === undefined ? FETCHES[form] : run?.isQuick ? 'which-server' : 'server')
   })
 }

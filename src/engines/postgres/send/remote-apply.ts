@@ -58,11 +58,11 @@ export async function sendDurably(
 export function endLongCommit(lease: Lease, target: PostgresNode, timeoutMs: number, clock: Clock): () => Promise<void> {
   let timer: Timer | undefined
   let over = false
-  let asking = Promise.resolve()
+  let querying = Promise.resolve()
   const watch = (delayMs: number) => {
     timer = clock.setTimer(() => {
       // If the server cannot be asked, the statement ends by its own deadline, or because the connection breaks.
-      asking = target
+      querying = target
         .endSyncWait(lease)
         .catch(() => {
           // Through a pooler, an unconfirmed cancel request may still arrive.
@@ -77,7 +77,7 @@ export function endLongCommit(lease: Lease, target: PostgresNode, timeoutMs: num
   return () => {
     over = true
     timer?.cancel()
-    return asking
+    return querying
   }
 }
 

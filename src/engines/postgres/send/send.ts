@@ -18,7 +18,7 @@ import type { Statement } from '../statement/index.js'
 import { sendCheckedBegin } from './checked-begin.js'
 import { type Facts, ownBeginOf, planFor, planPositionQuery } from './plan.js'
 
-export interface Sendable extends Given, Pick<Facts, 'asks'>, Partial<Pick<Facts, 'isGuarded' | 'needs' | 'settings'>> {
+export interface Sendable extends Given, Pick<Facts, 'fetches'>, Partial<Pick<Facts, 'isGuarded' | 'needs' | 'settings'>> {
   readonly statement: Statement
 }
 
@@ -26,7 +26,7 @@ type Done = (reply: Reply) => void
 
 /** Calls back once. If the statement goes alone, that is directly in the driver's callback. */
 export function sendStatement(lease: Lease, sendable: Sendable, done: Done): void {
-  const { asks, isGuarded } = sendable
+  const { fetches, isGuarded } = sendable
   const plan = planFor(factsOf(lease, sendable))
   if (plan.check !== undefined) {
     sendCheckedBegin(lease, plan.check, plan, sendable, done)
@@ -35,15 +35,15 @@ export function sendStatement(lease: Lease, sendable: Sendable, done: Done): voi
 
   sendPlan(lease.connection, plan, sendable, reply => {
     if (isGuarded && reply.error !== undefined) lease.uses('any')
-    if (asks !== 'commit') done(reply)
-    else if (reply.position === undefined) askAgain(lease, reply, ownBeginOf(plan), done)
+    if (fetches !== 'commit') done(reply)
+    else if (reply.position === undefined) retryPositionQuery(lease, reply, ownBeginOf(plan), done)
     else if (lease.pooler === undefined) done(reply)
     else creditPooled(lease, reply, done)
   })
 }
 
 function factsOf({ connection, internalQueries, pooler }: Lease, sendable: Sendable): Facts {
-  const { input, values, statement, asks, isGuarded = false, needs, settings } = sendable
+  const { input, values, statement, fetches, isGuarded = false, needs, settings } = sendable
   const config = typeof input === 'string' ? undefined : (input as pg.QueryConfig & { rows?: number; portal?: string })
   const keepsPortal = config !== undefined && (config.rows !== undefined || config.portal !== undefined)
   const hasValues = ((values ?? config?.values)?.length ?? 0) > 0
@@ -53,7 +53,7 @@ function factsOf({ connection, internalQueries, pooler }: Lease, sendable: Senda
   // Behind a pooler nothing is pipelined.
   const isAnswered = isPooled || hasAllAnswers(connection)
   return {
-    asks,
+    fetches,
     statement,
     internalQueries,
     isPooled,
@@ -70,7 +70,7 @@ function factsOf({ connection, internalQueries, pooler }: Lease, sendable: Senda
  * Asks for the position in a second round trip: the first plan had no query for it, or the server has skipped that after
  * an error. A failed write needs a position, too. Its author may look for the row that made it fail.
  */
-function askAgain(lease: Lease, reply: Reply, ownBegin: ReturnType<typeof ownBeginOf>, done: Done): void {
+function retryPositionQuery(lease: Lease, reply: Reply, ownBegin: ReturnType<typeof ownBeginOf>, done: Done): void {
   const { connection, internalQueries } = lease
   const cause = reply.positionError ?? reply.error
   if (cause !== undefined && breaksConnection(cause)) {
@@ -80,15 +80,15 @@ function askAgain(lease: Lease, reply: Reply, ownBegin: ReturnType<typeof ownBeg
   // After a failure, a transaction that we have begun in front of the statement is still open. Through pgpool-II it is
   // even after a failed COMMIT.
   const rollsBack = ownBegin === 'front' && reply.error !== undefined
-  askAlone(lease, planPositionQuery(internalQueries.capture, rollsBack), position => {
+  querySeparately(lease, planPositionQuery(internalQueries.capture, rollsBack), position => {
     // A cancel request between our BEGIN and COMMIT leaves a failed transaction. The driver has learnt that only now.
-    if (ownBegin === 'behind' && connection.getTransactionStatus?.() === 'E') askAgain(lease, reply, 'front', done)
+    if (ownBegin === 'behind' && connection.getTransactionStatus?.() === 'E') retryPositionQuery(lease, reply, 'front', done)
     else done(Object.assign(reply, { position }))
   })
 }
 
 /** Behind a pooler, a separate request to the primary counts only if the expected server answers it. */
-function askAlone(lease: Lease, plan: Plan, done: (row: unknown) => void): void {
+function querySeparately(lease: Lease, plan: Plan, done: (row: unknown) => void): void {
   const { connection, identity } = lease
   const pooler = lease.writes === undefined ? undefined : lease.pooler
   sendPlan(connection, plan, undefined, ({ position }) =>
@@ -115,10 +115,10 @@ function creditPooled(lease: Lease, reply: Reply, done: Done): void {
 }
 
 /** Asks for the server's position in a round trip of its own. Resolves as {@link positionIn} does, and never rejects. */
-export function askPosition(lease: Lease): Promise<Position | undefined> {
+export function queryPosition(lease: Lease): Promise<Position | undefined> {
   const { internalQueries, writes } = lease
   const plan = planPositionQuery(writes === undefined ? internalQueries.position : internalQueries.capture)
-  return new Promise(resolve => askAlone(lease, plan, row => resolve(positionIn(row, lease))))
+  return new Promise(resolve => querySeparately(lease, plan, row => resolve(positionIn(row, lease))))
 }
 
 /** A position that includes all that was committed or shown on the connection before this answer. `undefined`: not known. */

@@ -198,9 +198,9 @@ export class Statements extends SqlStatements<PostgresTypes> {
     const state = mayLeaveAnything ? 'any' : classified.state
     lease.uses(state)
     // Through a pooler, the position query also tells whether a standby has answered the read.
-    const asks = capture || (lease.pooler !== undefined && statement.kind === 'read') ? 'commit' : 'nothing'
+    const fetches = capture || (lease.pooler !== undefined && statement.kind === 'read') ? 'commit' : 'nothing'
     const needs = state === 'any' && lease.wasReset !== undefined ? 'reset' : undefined
-    const sendable: Sendable = { input, values, statement, asks, isGuarded: guarded, needs, settings: settingsOf(options) }
+    const sendable: Sendable = { input, values, statement, fetches, isGuarded: guarded, needs, settings: settingsOf(options) }
     const sent = ({ result, error, position }: Reply): Sent<pg.QueryResult> => {
       if (statement.changesCatalog) this.classifier.invalidate()
       if (statement.prepared !== undefined && error === undefined) this.preparedTransactions.note(statement, [])

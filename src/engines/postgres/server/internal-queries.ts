@@ -227,22 +227,22 @@ export interface IdentifiedServer {
 }
 
 /**
- * Finds out which server answers on a new connection, and by which queries the role may ask for its position. `ask`
+ * Finds out which server answers on a new connection, and by which queries the role may ask for its position. `query`
  * resolves to the answer's row. `processID` is the process id that the protocol gave when the connection was opened.
- * Rejects when `ask` rejects.
+ * Rejects when `query` rejects.
  */
 export async function identifyServer(
   processID: number | null | undefined,
-  ask: (internalQuery: InternalQuery) => Promise<CheckRow | undefined>,
+  query: (internalQuery: InternalQuery) => Promise<CheckRow | undefined>,
 ): Promise<IdentifiedServer> {
-  const row = await ask(CHECK_QUERY)
+  const row = await query(CHECK_QUERY)
   if (row?.incarnation === undefined) throw new Error('this server does not respond like PostgreSQL')
   const isPooled = processID !== undefined && processID !== row.pid
   const all = isPooled ? INTERNAL_QUERIES.pooled : INTERNAL_QUERIES.direct
   if (row.may_see || !row.function_schema) return { row, internalQueries: all.byRole, isPooled }
   const internalQueries = all[row.function_schema]
-  return { row: (await ask(internalQueries.check)) ?? row, internalQueries, isPooled }
+  return { row: (await query(internalQueries.check)) ?? row, internalQueries, isPooled }
 }
 
 /** Sends a query on one connection, and resolves to the row of its answer. */
-export type Ask = (internalQuery: InternalQuery) => Promise<CheckRow | undefined>
+export type RunQuery = (internalQuery: InternalQuery) => Promise<CheckRow | undefined>

@@ -30,7 +30,7 @@ async function startMember(state: Partial<typeof REPLICA> = {}) {
   return Object.assign(member, { url: `http://${host}/patroni`, name: `the server of ${host}` })
 }
 
-function askerOf(...members: { url: string }[]): () => Promise<string> {
+function leaderLookup(...members: { url: string }[]): () => Promise<string> {
   const urls = members.map(({ url }) => new URL(url))
   const authority = patroniAuthority(urls, systemClock)
   return async () => (await authority.ask(new AbortController().signal)).name
@@ -41,39 +41,39 @@ test.each([
   ['a writable server without the leader lock', { role: 'master' }, 'is not (status 503)'],
   ['a leader that is not promoted yet', { hasLock: true }, 'is not (role "replica")'],
 ])('%s is not named under the URL that Patroni publishes', async (_, state, reason) => {
-  await expect(askerOf(await startMember(state))()).rejects.toThrow(reason)
+  await expect(leaderLookup(await startMember(state))()).rejects.toThrow(reason)
 })
 
 test.each([{}, { role: 'master' }, { prefix: '/patroni' }])('the leader is named: %j', async state => {
   const leader = await startMember({ ...LEADER, ...state })
-  expect(await askerOf(await startMember(), leader)()).toBe(leader.name)
+  expect(await leaderLookup(await startMember(), leader)()).toBe(leader.name)
 })
 
 test('the first query finds a leader that is not configured, despite a silent member and broken entries', async () => {
   const leader = await startMember(LEADER)
   const replica = await startMember({ lists: [null, 'no URL', leader.url] })
-  expect(await askerOf(await startMember({ isSilent: true }), replica)()).toBe(leader.name)
+  expect(await leaderLookup(await startMember({ isSilent: true }), replica)()).toBe(leader.name)
 })
 
 test('the search goes on after every configured member has gone', async () => {
   const third = await startMember(LEADER)
   const second = await startMember({ lists: [third.url] })
   const first = await startMember({ lists: [second.url] })
-  const ask = askerOf(first)
-  await expect(ask()).rejects.toThrow('no member says that it is the primary')
+  const findLeader = leaderLookup(first)
+  await expect(findLeader()).rejects.toThrow('no member says that it is the primary')
   first.isSilent = true
-  expect(await ask()).toBe(third.name)
+  expect(await findLeader()).toBe(third.name)
 })
 
 test('a learned address that has passed to another cluster does not count', async () => {
   const learned = await startMember(LEADER)
-  const ask = askerOf(await startMember({ lists: [learned.url] }))
-  expect(await ask()).toBe(learned.name)
+  const findLeader = leaderLookup(await startMember({ lists: [learned.url] }))
+  expect(await findLeader()).toBe(learned.name)
   learned.scope = 'billing'
-  await expect(ask()).rejects.toThrow('runs no server of this cluster')
+  await expect(findLeader()).rejects.toThrow('runs no server of this cluster')
 })
 
-test('a leader is asked for the members again only when the list is a minute old', async () => {
+test('a leader is queried for the members again only when the list is a minute old', async () => {
   const leader = await startMember(LEADER)
   leader.lists = [leader.url]
   const replica = await startMember({ lists: leader.lists })

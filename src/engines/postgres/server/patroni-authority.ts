@@ -60,7 +60,7 @@ class LeaderSearch {
   readonly #clock: Clock
   readonly #signal: AbortSignal
   readonly #onFound: (server: ChosenServer) => void
-  readonly #asked = new Set<string>()
+  readonly #queried = new Set<string>()
   readonly #reasons: string[] = []
   #isFound = false
 
@@ -76,25 +76,25 @@ class LeaderSearch {
   /** Rejects when all members have answered or failed, and none leads. */
   async run(): Promise<void> {
     const { configured, leader, learned } = this.#roster
-    const first = this.#askAll([...configured, ...(leader ? [leader] : [])])
+    const first = this.#queryAll([...configured, ...(leader ? [leader] : [])])
     await settleWithin(this.#clock, HEAD_START_MS, () => Promise.all(first), { keepAlive: false })
-    const askItsMembers = async (answer: Promise<MemberStatus | undefined>) => {
+    const queryItsMembers = async (answer: Promise<MemberStatus | undefined>) => {
       const status = await answer
-      if (status !== undefined && !this.#isFound) await Promise.all(this.#askAll(await this.#learnFrom(status)))
+      if (status !== undefined && !this.#isFound) await Promise.all(this.#queryAll(await this.#learnFrom(status)))
     }
-    await Promise.all([...first, ...this.#askAll(learned)].map(askItsMembers))
+    await Promise.all([...first, ...this.#queryAll(learned)].map(queryItsMembers))
     if (!this.#isFound) throw new Error(`no member says that it is the primary: ${this.#reasons.sort().join('; ')}`)
   }
 
-  #askAll(members: readonly Member[]): Promise<MemberStatus | undefined>[] {
+  #queryAll(members: readonly Member[]): Promise<MemberStatus | undefined>[] {
     return members.map(async member => {
-      if (this.#isFound || this.#asked.has(rootOf(member.url))) return undefined
-      this.#asked.add(rootOf(member.url))
-      return this.#ask(member).catch(error => void this.#reasons.push(`${member.url.host} ${error.message}`))
+      if (this.#isFound || this.#queried.has(rootOf(member.url))) return undefined
+      this.#queried.add(rootOf(member.url))
+      return this.#query(member).catch(error => void this.#reasons.push(`${member.url.host} ${error.message}`))
     })
   }
 
-  async #ask(member: Member): Promise<MemberStatus> {
+  async #query(member: Member): Promise<MemberStatus> {
     const status = await statusOf(member.url, this.#signal)
     const { primary, cluster } = status
     if (member.cluster !== undefined && member.cluster !== cluster) throw new Error('runs no server of this cluster')

@@ -2,7 +2,7 @@
 
 import { searchPath } from '../statement/index.js'
 import { VIEW } from './connection-view.js'
-import type { Ask, IdentifiedServer, InternalQueries, InternalQuery } from './internal-queries.js'
+import type { IdentifiedServer, InternalQueries, InternalQuery, RunQuery } from './internal-queries.js'
 import { OWN_TYPES } from './own-types.js'
 
 /** Stands for the id of the system, which the server may refuse, too. No server has this id. */
@@ -30,8 +30,12 @@ const INTERNAL_QUERIES: InternalQueries = {
 export const PLAIN_CHECK = INTERNAL_QUERIES.check
 
 /** As `identifyServer`, without any query for a position. `refusal`: the server's reason for refusing those. */
-export async function identifyPlainly(processID: number | undefined, ask: Ask, refusal: string): Promise<IdentifiedServer> {
-  const row = (await ask(INTERNAL_QUERIES.check))!
+export async function identifyPlainly(
+  processID: number | undefined,
+  query: RunQuery,
+  refusal: string,
+): Promise<IdentifiedServer> {
+  const row = (await query(INTERNAL_QUERIES.check))!
   return {
     row: { ...row, refusal },
     internalQueries: INTERNAL_QUERIES,

@@ -9,7 +9,7 @@
 
 import { codeOf } from '../statement/error-code.js'
 import { FUNCTION_SCHEMA } from './grants.js'
-import { type Ask, CHECK_QUERY, type IdentifiedServer, type InternalQuery, identifyServer } from './internal-queries.js'
+import { CHECK_QUERY, type IdentifiedServer, type InternalQuery, identifyServer, type RunQuery } from './internal-queries.js'
 
 const DIVISION_BY_ZERO = '22012'
 
@@ -21,10 +21,10 @@ export class RememberedCheck {
     return this.#last?.isPooled === false
   }
 
-  /** As `identifyServer`. `ask` must resolve to the row of the text's last statement. */
-  async identify(processID: number | undefined, ask: Ask): Promise<IdentifiedServer> {
+  /** As `identifyServer`. `query` must resolve to the row of the text's last statement. */
+  async identify(processID: number | undefined, query: RunQuery): Promise<IdentifiedServer> {
     try {
-      this.#last = (await this.#asBefore(processID, ask)) ?? (await identifyServer(processID, ask))
+      this.#last = (await this.#asBefore(processID, query)) ?? (await identifyServer(processID, query))
       return this.#last
     } catch (error) {
       this.#last = undefined
@@ -33,12 +33,12 @@ export class RememberedCheck {
   }
 
   /** `undefined`: the last connection has not needed the function, or this one differs from it. */
-  async #asBefore(processID: number | undefined, ask: Ask): Promise<IdentifiedServer | undefined> {
+  async #asBefore(processID: number | undefined, query: RunQuery): Promise<IdentifiedServer | undefined> {
     const last = this.#last
     if (!last?.row.function_schema || last.internalQueries.check.text === CHECK_QUERY.text) return undefined
 
     try {
-      const row = await ask(guarded(last.internalQueries.check, last.row.function_schema))
+      const row = await query(guarded(last.internalQueries.check, last.row.function_schema))
       const isPooled = processID !== undefined && processID !== row?.pid
       return row !== undefined && isPooled === last.isPooled ? { ...last, row } : undefined
     } catch (error) {

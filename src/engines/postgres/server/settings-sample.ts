@@ -4,7 +4,7 @@ import { literal } from '../statement/index.js'
 import { shapesAnswers } from './settings.js'
 
 /** Runs one statement, and resolves to its row. With a `name`, the same text will come again, so it may be prepared. */
-export type AskRow = <Row>(text: string, name?: string) => Promise<Row | undefined>
+export type RunRowQuery = <Row>(text: string, name?: string) => Promise<Row | undefined>
 
 export interface SettingsSample {
   /** The built-in settings that can shape an answer. Empty if the role may not read `pg_settings`. */
@@ -22,10 +22,10 @@ const valuesOf = (names: readonly string[]) =>
   `SELECT pg_catalog.to_json(ARRAY[${names.map(name => `pg_catalog.current_setting(${literal(name)}, true)`).join()}])::text AS json`
 
 /** Rejects if the connection fails. */
-export async function sampleSettings(ask: AskRow, names: readonly string[]): Promise<SettingsSample> {
-  const rows = (await askList<readonly [string, string, string]>(ask, LISTED)) ?? []
+export async function sampleSettings(query: RunRowQuery, names: readonly string[]): Promise<SettingsSample> {
+  const rows = (await queryList<readonly [string, string, string]>(query, LISTED)) ?? []
   const shaping = rows.filter(([name]) => !name.includes('.') && name !== 'search_path' && shapesAnswers(name))
-  const named = await askNamed(ask, names)
+  const named = await queryNamed(query, names)
   // An extension's setting has no value until its library is loaded. That is the same as its default.
   for (const [name, , source] of rows) if (source === 'default' && name.includes('.') && named.has(name)) named.set(name, '')
   return {
@@ -36,16 +36,16 @@ export async function sampleSettings(ask: AskRow, names: readonly string[]): Pro
 }
 
 /** A name that the server refuses must not keep the others unknown. */
-async function askNamed(ask: AskRow, names: readonly string[]): Promise<Map<string, string | null>> {
-  const values = names.length === 0 ? [] : await askList<string | null>(ask, valuesOf(names))
+async function queryNamed(query: RunRowQuery, names: readonly string[]): Promise<Map<string, string | null>> {
+  const values = names.length === 0 ? [] : await queryList<string | null>(query, valuesOf(names))
   if (values !== undefined) return new Map(names.map((name, at) => [name, values[at] ?? '']))
   if (names.length === 1) return new Map([[names[0]!, null]])
   const half = names.length >> 1
-  return new Map([...(await askNamed(ask, names.slice(0, half))), ...(await askNamed(ask, names.slice(half)))])
+  return new Map([...(await queryNamed(query, names.slice(0, half))), ...(await queryNamed(query, names.slice(half)))])
 }
 
-async function askList<T>(ask: AskRow, text: string): Promise<readonly T[] | undefined> {
-  return ask<{ readonly json?: string }>(text).then(row => JSON.parse(row?.json ?? '[]'), unlessRefused)
+async function queryList<T>(query: RunRowQuery, text: string): Promise<readonly T[] | undefined> {
+  return query<{ readonly json?: string }>(text).then(row => JSON.parse(row?.json ?? '[]'), unlessRefused)
 }
 
 /** Throws, unless the role lacks a privilege, the server lacks a function, or its encoding lacks a character. */
@@ -100,8 +100,8 @@ export interface StampRow {
 }
 
 /** `user`: the application's. The connection that asks may have another one. Rejects if the connection fails. */
-export const askStamp = (ask: AskRow, user: string): Promise<StampRow | undefined> =>
-  ask<StampRow>(stampQuery(user), 'tidemark_stamp').catch(unlessRefused)
+export const queryStamp = (query: RunRowQuery, user: string): Promise<StampRow | undefined> =>
+  query<StampRow>(stampQuery(user), 'tidemark_stamp').catch(unlessRefused)
 
 const stampQuery = (user: string): string => `SELECT extract(epoch FROM pg_catalog.pg_conf_load_time())::text AS loaded_at,
   (SELECT pg_catalog.sum(pg_catalog.hashtext(pg_catalog.concat(setdatabase, setrole, setconfig)))::text

@@ -67,21 +67,21 @@ const CHECKPOINTER = "SELECT wait_event FROM pg_stat_activity WHERE backend_type
 
 /**
  * Finds out from which timeline `timeline` branched off, and how much of that parent it includes at least. Asks a
- * primary that is on `timeline`. Resolves to `undefined` when nothing can be proven. `ask` runs one statement in a
- * transaction of its own. Rejects when `ask` rejects: for a role that may not list the directory, for example.
+ * primary that is on `timeline`. Resolves to `undefined` when nothing can be proven. `query` runs one statement in a
+ * transaction of its own. Rejects when `query` rejects: for a role that may not list the directory, for example.
  */
 export async function ancestorFromWalDirectory(
-  ask: (sql: string) => Promise<Record<string, unknown>[]>,
+  query: (sql: string) => Promise<Record<string, unknown>[]>,
   timeline: number,
 ): Promise<Ancestor | undefined> {
-  const names = async () => (await ask(LIST)).map(row => String(row.name))
+  const names = async () => (await query(LIST)).map(row => String(row.name))
   const hex = timeline.toString(16).toUpperCase().padStart(8, '0')
-  const [settings] = await ask(settingsQuery(hex))
+  const [settings] = await query(settingsQuery(hex))
   if (settings?.timeline !== hex || settings.began_here !== 'true') return undefined
   // Windows is the only system where shared memory is of the type `windows`.
   if (settings.archive_mode !== 'off' || settings.shared_memory === 'windows') return undefined
   const first = await names()
-  const [checkpointer] = await ask(CHECKPOINTER)
+  const [checkpointer] = await query(CHECKPOINTER)
   if (!NOT_REMOVING.includes(String(checkpointer?.wait_event))) return undefined
   return ancestorFromNames(timeline, { segmentSize: BigInt(String(settings.segment_size)), first, second: await names() })
 }

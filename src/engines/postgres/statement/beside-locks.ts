@@ -6,7 +6,7 @@
  * the list finds the few that it misses, such as a function that reads a blocked view.
  */
 import type { Clock } from '../../../core/support/clock.js'
-import type { AskCatalog } from './catalog-query.js'
+import type { RunCatalogQuery } from './catalog-query.js'
 import { codeOf } from './error-code.js'
 import { CATALOG_SETTINGS, NameList } from './name-list.js'
 
@@ -27,9 +27,9 @@ with recursive blocked(oid) as (
 )
 select relname as name, relkind = 'v' or relrowsecurity as "hasCode" from pg_class where oid in (table blocked)`
 
-async function blockedNames(ask: AskCatalog): Promise<NameList> {
+async function blockedNames(query: RunCatalogQuery): Promise<NameList> {
   // An operator may have revoked `pg_locks`.
-  const rows = await ask<{ name: string; hasCode: boolean }>(BLOCKED).catch(() => [])
+  const rows = await query<{ name: string; hasCode: boolean }>(BLOCKED).catch(() => [])
   const namesOf = (some: typeof rows) => some.map(({ name }) => name)
   return new NameList(namesOf(rows.filter(({ hasCode }) => hasCode)), namesOf(rows))
 }
@@ -38,7 +38,7 @@ async function blockedNames(ask: AskCatalog): Promise<NameList> {
 export async function addBesideLocks(
   all: NameList,
   add: (names: NameList) => Promise<void>,
-  ask: AskCatalog,
+  query: RunCatalogQuery,
   clock: Clock,
 ): Promise<unknown> {
   const parts = [all]
@@ -51,7 +51,7 @@ export async function addBesideLocks(
       const isLocked = codeOf(error) === LOCK_NOT_AVAILABLE
       // Class 22: the encoding of the database lacks a character of a name.
       if (!isLocked && !codeOf(error).startsWith('22')) throw error
-      const free = isLocked && halvesUntil === undefined ? names.without(await blockedNames(ask)) : names
+      const free = isLocked && halvesUntil === undefined ? names.without(await blockedNames(query)) : names
       if (isLocked) halvesUntil ??= clock.now() + HALVING_MS
       const halves = free.size === names.size && names.size > 1 && (!isLocked || clock.now() < halvesUntil!)
       if (halves) parts.push(...[...names.halves()].reverse())

@@ -232,8 +232,8 @@ export class CatalogClassifier {
     const { use, onlyReads } = known.judgedBy(catalog)
     const names = use.readsSettings
     if (names === 'any' || names.length === 0 || !onlyReads || !forAll(known)) return undefined
-    const asked = settings.ready(names)?.then(() => {})
-    return asked && keepAliveFor(clock, asked)
+    const loading = settings.ready(names)?.then(() => {})
+    return loading && keepAliveFor(clock, loading)
   }
 
   #logLongCode(reason: string): void {

@@ -5,7 +5,7 @@ import { familyFacts, type ScopeKind, scopeFacts } from './scope-query.js'
 import { type SearchPath, searchPath } from './search-path.js'
 
 /** Runs a text of several statements on a server, and resolves to the rows of the last one. */
-export type AskCatalog = <Row>(text: string) => Promise<readonly Row[]>
+export type RunCatalogQuery = <Row>(text: string) => Promise<readonly Row[]>
 
 /** One row that `catalogQuery` returns: a table, function or other object that a statement may name, and a fact about it. */
 export interface CatalogRow {
@@ -240,8 +240,8 @@ from (
 ) f join pg_namespace n on n.oid = f.namespace`
 
 /** Reports `path` in place of the connection's own, for a lookup by another user than the application's. */
-export function withSearchPath(ask: AskCatalog, path: SearchPath | undefined): AskCatalog {
-  if (path === undefined) return ask
+export function withSearchPath(query: RunCatalogQuery, path: SearchPath | undefined): RunCatalogQuery {
+  if (path === undefined) return query
   return async <Row>(text: string) =>
-    (await ask<Row>(text)).map(row => ((row as Partial<CatalogRow>).kind === 'path' ? { ...row, uses: path } : row))
+    (await query<Row>(text)).map(row => ((row as Partial<CatalogRow>).kind === 'path' ? { ...row, uses: path } : row))
 }

@@ -9,7 +9,7 @@ import type { PostgresNode } from '../connections/postgres-node.js'
 import { CatalogClassifier } from './catalog-classifier.js'
 import { CatalogWatch } from './catalog-watch.js'
 import { SNAPSHOT_QUERY } from './fingerprint-query.js'
-import { type AskCatalog, loadParser, NameList } from './index.js'
+import { loadParser, NameList, type RunCatalogQuery } from './index.js'
 
 beforeAll(loadParser)
 
@@ -20,7 +20,7 @@ function watchWith(takesMs: number) {
   cluster.observe(cluster.node('p'), answer('primary', 100, 0))
   const server = { lookUps: 0, answers: true, snapshot: '1:1:', fingerprints: 0, timesOut: '' }
   const lines: string[] = []
-  const ask = async (text: string, where = 'on its own') => {
+  const query = async (text: string, where = 'on its own') => {
     if (!text.includes('hashtext')) return text === SNAPSHOT_QUERY ? [{ snapshot: server.snapshot }] : []
     server.fingerprints++
     if ([where, 'everywhere'].includes(server.timesOut)) throw Object.assign(new Error('statement timeout'), { code: '57014' })
@@ -28,11 +28,12 @@ function watchWith(takesMs: number) {
   }
   const node = {
     node: cluster.node('p'),
-    askBehindMonitor: (text: string) => (server.answers ? ask(text, 'behind the monitor') : Promise.reject(new Error('silent'))),
-    async askMany(work: (ask: AskCatalog) => Promise<unknown>) {
+    queryBehindMonitor: (text: string) =>
+      server.answers ? query(text, 'behind the monitor') : Promise.reject(new Error('silent')),
+    async queryMany(work: (query: RunCatalogQuery) => Promise<unknown>) {
       server.lookUps++
       await new Promise<void>(resolve => clock.setTimer(resolve, takesMs))
-      return work(ask as AskCatalog)
+      return work(query as RunCatalogQuery)
     },
   } as unknown as PostgresNode
   const options = { cluster, clock, nodes: () => [node], tableScopes: false, warn: (line: string) => lines.push(line) }
@@ -61,9 +62,9 @@ test('a check does not vouch for names whose look-up began before the DDL, and e
   expect(watch.isCertain()).toBe(true)
 })
 
-test('the fingerprint is asked for only after a transaction has ended, or for new names', async () => {
+test('the fingerprint is queried only after a transaction has ended, or for new names', async () => {
   const { clock, server, watch, learn } = watchWith(10)
-  const askedByCheck = async () => {
+  const queriesOfCheck = async () => {
     const before = server.fingerprints
     await clock.advance(2_000)
     await watch.check()
@@ -71,11 +72,11 @@ test('the fingerprint is asked for only after a transaction has ended, or for ne
     return server.fingerprints - before
   }
   await learn('first')
-  expect([await askedByCheck(), await askedByCheck()]).toEqual([1, 0])
+  expect([await queriesOfCheck(), await queriesOfCheck()]).toEqual([1, 0])
   server.snapshot = '2:2:'
-  expect([await askedByCheck(), await askedByCheck()]).toEqual([1, 0])
+  expect([await queriesOfCheck(), await queriesOfCheck()]).toEqual([1, 0])
   await learn('second')
-  expect([await askedByCheck(), await askedByCheck()]).toEqual([1, 0])
+  expect([await queriesOfCheck(), await queriesOfCheck()]).toEqual([1, 0])
 })
 
 test('DDL causes no check until a read needs one', async () => {
@@ -98,12 +99,12 @@ test('DDL causes no check until a read needs one', async () => {
 test('a look-up that hangs delays the first read by its limit, and later reads not at all', async () => {
   const { clock, options } = watchWith(10_000)
   const classifier = new CatalogClassifier(options)
-  const waitedMs = async (isAsked: boolean, forMs: number) => {
+  const waitedMs = async (isForAll: boolean, forMs: number) => {
     const since = clock.now()
     const waited = classifier
       .ready(
         'TABLE notes',
-        () => isAsked,
+        () => isForAll,
         () => 100,
       )!
       .then(() => clock.now() - since)
@@ -167,15 +168,15 @@ test('a check that times out behind the monitor runs on a connection of its own'
 
 test('checks that fail back off however often reads request them, are logged once, and recover', async () => {
   const { clock, lines, server, watch, learn } = watchWith(500)
-  const askFor = async (ms: number) => {
+  const keepReading = async (ms: number) => {
     for (const until = clock.now() + ms; clock.now() < until; await clock.advance(100)) void watch.check()
   }
   await learn('first')
   server.timesOut = 'everywhere'
-  await askFor(60_000)
+  await keepReading(60_000)
   expect(server.lookUps).toBeLessThan(12)
   expect([watch.isCertain(), lines]).toEqual([false, [expect.stringMatching(/cannot be checked: .*statement timeout/)]])
   server.timesOut = ''
-  await askFor(12_000)
+  await keepReading(12_000)
   expect(watch.isCertain()).toBe(true)
 })

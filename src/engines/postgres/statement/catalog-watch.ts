@@ -14,7 +14,7 @@ import { stopwatch } from '../../../core/support/stopwatch.js'
 import { addBesideLocks, LOCK_NOT_AVAILABLE } from './beside-locks.js'
 import { codeOf } from './error-code.js'
 import { FingerprintChecks } from './fingerprint-checks.js'
-import { type AskCatalog, type Catalog, NameList } from './index.js'
+import { type Catalog, NameList, type RunCatalogQuery } from './index.js'
 import { type CatalogSource, Knowledge } from './knowledge.js'
 import { leavesMoreThan } from './reached-use.js'
 
@@ -55,7 +55,7 @@ export class CatalogWatch {
   #wanted = new NameList()
   #changes = 0
   #checking: Promise<void> | undefined
-  #askedAt = Number.NEGATIVE_INFINITY
+  #queriedAt = Number.NEGATIVE_INFINITY
   #learning: { readonly done: Promise<void>; readonly stop: AbortController; readonly from: CatalogSource } | undefined
   #timer: Timer | undefined
   #failures = 0
@@ -114,7 +114,7 @@ export class CatalogWatch {
   /** For how long the check has been under way, or with `orLookUp` the longer of both. 0: none is. */
   busyMs(orLookUp: boolean): number {
     const now = this.#options.clock.now()
-    return now - Math.min(this.#checking ? this.#askedAt : now, orLookUp && this.#learning ? this.#learningSince : now)
+    return now - Math.min(this.#checking ? this.#queriedAt : now, orLookUp && this.#learning ? this.#learningSince : now)
   }
 
   /** Asks for the fingerprint, unless it is being asked for. Never rejects. */
@@ -154,21 +154,21 @@ export class CatalogWatch {
   }
 
   #checkIfDue(now: number): void {
-    if (now - this.#askedAt >= this.#everyMs) void this.check()
+    if (now - this.#queriedAt >= this.#everyMs) void this.check()
   }
 
   async #check(): Promise<void> {
     const known = this.#known
     const { catalog } = known
     const [source] = this.#sources()
-    const asked = { at: this.#options.clock.now(), changes: this.#changes, size: catalog.names.size }
-    this.#askedAt = asked.at
+    const check = { at: this.#options.clock.now(), changes: this.#changes, size: catalog.names.size }
+    this.#queriedAt = check.at
     if (source === undefined || catalog.names.size === 0) return
     if (!known.isOutdated) {
-      const matches = await this.#checks.run(known, source, known.changesSeen !== asked.changes, this.#countsForMs)
+      const matches = await this.#checks.run(known, source, known.changesSeen !== check.changes, this.#countsForMs)
       if (matches === undefined) return
       known.isOutdated = !matches
-      known.checked = asked
+      known.checked = check
       known.isPrimarys = source.node.role === 'primary'
     }
     if (known.isOutdated) this.#schedule()
@@ -236,8 +236,8 @@ export class CatalogWatch {
     const hadObstacle = old.catalog.obstacle !== undefined
     const options = { signal, keepAlive: false }
     const { clock, tableScopes } = this.#options
-    const work = (ask: AskCatalog) => addBesideLocks(names, part => known.add(part, ask, tableScopes), ask, clock)
-    const refusal = await from.askMany(work, LOOK_UP_TIMEOUT_MS, options)
+    const work = (query: RunCatalogQuery) => addBesideLocks(names, part => known.add(part, query, tableScopes), query, clock)
+    const refusal = await from.queryMany(work, LOOK_UP_TIMEOUT_MS, options)
     this.#known = known
     // Statements may have run the new code in the second before it was noticed.
     if (known !== old && (known.catalog.hasMoreCodeThan(old.catalog) || leavesMoreThan(known.catalog, old.catalog)))

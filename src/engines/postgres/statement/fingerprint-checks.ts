@@ -40,7 +40,7 @@ export class FingerprintChecks {
     else if (this.#clock.now() < this.#failed.retryAt) return undefined
     const stop = stopwatch(this.#clock)
     try {
-      const matches = await known.matches(source, isAfterDdl, select => this.#ask(source, select, known.objects))
+      const matches = await known.matches(source, isAfterDdl, select => this.#query(source, select, known.objects))
       const tookMs = stop()
       if (tookMs < countsForMs) this.#failed = undefined
       else this.#noteFailure(source.node, tookMs, new Error(`a check has taken ${Math.round(tookMs)} ms`))
@@ -53,20 +53,22 @@ export class FingerprintChecks {
     }
   }
 
-  async #ask(source: CatalogSource, select: string, objects: number): Promise<readonly FingerprintRow[]> {
+  async #query(source: CatalogSource, select: string, objects: number): Promise<readonly FingerprintRow[]> {
     if (!this.#isSlow && objects <= MAX_QUICK_OBJECTS) {
       try {
         // Parsing and planning it cost the server more than running it.
-        return await source.askBehindMonitor(CHECK_SETTINGS + select, { settings: CHECK_SETTINGS, select })
+        return await source.queryBehindMonitor(CHECK_SETTINGS + select, { settings: CHECK_SETTINGS, select })
       } catch (error) {
         if (codeOf(error) !== QUERY_CANCELED) throw error
       }
     }
-    const askedAt = this.#clock.now()
+    const queriedAt = this.#clock.now()
     try {
-      return await source.askMany(ask => ask<FingerprintRow>(LONG_CHECK_SETTINGS + select), LONG_CHECK_MS, { keepAlive: false })
+      return await source.queryMany(query => query<FingerprintRow>(LONG_CHECK_SETTINGS + select), LONG_CHECK_MS, {
+        keepAlive: false,
+      })
     } finally {
-      this.#isSlow = this.#clock.now() - askedAt >= QUICK_CHECK_MS
+      this.#isSlow = this.#clock.now() - queriedAt >= QUICK_CHECK_MS
     }
   }
 

@@ -31,7 +31,7 @@
  */
 export { analyse, unknownStatement } from './analyse.js'
 export { buildCatalog, Catalog, emptyCatalog } from './catalog.js'
-export type { AskCatalog, CatalogRow } from './catalog-query.js'
+export type { CatalogRow, RunCatalogQuery } from './catalog-query.js'
 export type { CatalogQuery } from './knowledge.js'
 export { lookUp } from './look-up.js'
 export { literal, NameList } from './name-list.js'

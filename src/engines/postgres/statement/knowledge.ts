@@ -1,7 +1,7 @@
 /** What Tidemark has read of PostgreSQL's catalog, and when that was last found to be true. */
 import type { Node } from '../../../core/node/node.js'
 import { Catalog } from './catalog.js'
-import type { AskCatalog } from './catalog-query.js'
+import type { RunCatalogQuery } from './catalog-query.js'
 import { type FingerprintRow, fingerprintSelect, SNAPSHOT_QUERY } from './fingerprint-query.js'
 import { lookUp } from './look-up.js'
 import type { NameList } from './name-list.js'
@@ -20,10 +20,10 @@ export interface CatalogSource {
    * Runs a quick query, behind the monitor's query. Rejects if there is no connection for it. `kept` saves planning
    * it each time: a name for a text that never changes, or else the text's parts.
    */
-  askBehindMonitor<R>(text: string, kept?: CatalogQuery | string): Promise<readonly R[]>
+  queryBehindMonitor<R>(text: string, kept?: CatalogQuery | string): Promise<readonly R[]>
   /** Runs `work` on a connection of its own. `keepAlive`: whether that keeps the process alive. */
-  askMany<T>(
-    work: (ask: AskCatalog) => Promise<T>,
+  queryMany<T>(
+    work: (query: RunCatalogQuery) => Promise<T>,
     timeoutMs: number,
     options: { readonly signal?: AbortSignal; readonly keepAlive?: boolean },
   ): Promise<T>
@@ -56,8 +56,8 @@ export class Knowledge {
   }
 
   /** Looks the names up. If it rejects, nothing has changed. */
-  async add(names: NameList, ask: AskCatalog, withFamilies: boolean): Promise<void> {
-    for (const { sum, objects } of await lookUp(names, this.catalog, ask, withFamilies)) {
+  async add(names: NameList, query: RunCatalogQuery, withFamilies: boolean): Promise<void> {
+    for (const { sum, objects } of await lookUp(names, this.catalog, query, withFamilies)) {
       this.sum += BigInt(sum)
       this.objects += objects
     }
@@ -73,17 +73,17 @@ export class Knowledge {
   async matches(
     source: CatalogSource,
     isAfterDdl: boolean,
-    ask: (select: string) => Promise<readonly FingerprintRow[]>,
+    query: (select: string) => Promise<readonly FingerprintRow[]>,
   ): Promise<boolean> {
     const { sum, catalog } = this
     const { size } = catalog.names
     const select = fingerprintSelect(catalog.names)
     const [{ snapshot } = {}] = isAfterDdl
       ? []
-      : await source.askBehindMonitor<{ snapshot?: string }>(SNAPSHOT_QUERY, 'tidemark_snapshot')
+      : await source.queryBehindMonitor<{ snapshot?: string }>(SNAPSHOT_QUERY, 'tidemark_snapshot')
     const at = snapshot && `${source.node.incarnation} ${snapshot} ${size}`
     if (at !== undefined && at === this.#matchedAt) return true
-    const [row] = await ask(select)
+    const [row] = await query(select)
     const matches = BigInt(row!.sum) === sum
     this.#matchedAt = matches ? at : undefined
     return matches

@@ -5,7 +5,7 @@
  * role that may execute a function may validate it, and that loads its library.
  */
 
-import type { AskCatalog } from './catalog-query.js'
+import type { RunCatalogQuery } from './catalog-query.js'
 import { codeOf } from './error-code.js'
 import { CATALOG_SETTINGS, literal } from './name-list.js'
 
@@ -29,10 +29,10 @@ const callable = (library: string) =>
   `select oid from pg_proc where probin = ${literal(library)} and prolang = 13 and has_function_privilege(oid, 'execute') limit 1`
 
 /** `any`: the library cannot be loaded. Rejects if the server or the connection fails. */
-export async function settingsOfLibrary(library: string, ask: AskCatalog): Promise<readonly string[] | 'any'> {
+export async function settingsOfLibrary(library: string, query: RunCatalogQuery): Promise<readonly string[] | 'any'> {
   try {
     const load = `select fmgr_c_validator(oid) from (${callable(library)}) p;`
-    const [row] = await ask<{ readonly names: string }>(`${CATALOG_SETTINGS} ${load} ${settingsQuery(library)}`)
+    const [row] = await query<{ readonly names: string }>(`${CATALOG_SETTINGS} ${load} ${settingsQuery(library)}`)
     return row === undefined ? 'any' : JSON.parse(row.names)
   } catch (error) {
     // The file or the function is missing, or the library refuses to be loaded after the server's start.

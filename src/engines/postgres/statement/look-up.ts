@@ -2,7 +2,7 @@
 import { performance } from 'node:perf_hooks'
 import { setImmediate } from 'node:timers/promises'
 import type { Catalog } from './catalog.js'
-import { type AskCatalog, type CatalogRow, catalogQuery } from './catalog-query.js'
+import { type CatalogRow, catalogQuery, type RunCatalogQuery } from './catalog-query.js'
 import { type FingerprintRow, fingerprintQuery } from './fingerprint-query.js'
 import { isPlainLibrary, settingsOfLibrary } from './libraries.js'
 import { NameList } from './name-list.js'
@@ -20,36 +20,36 @@ const SLICE_MS = 5
 export async function lookUp(
   wanted: NameList,
   catalog: Catalog,
-  ask: AskCatalog,
+  query: RunCatalogQuery,
   withFamilies: boolean,
 ): Promise<readonly FingerprintRow[]> {
-  const asked = new NameList()
+  const requested = new NameList()
   const fingerprints: FingerprintRow[] = []
   let rows: readonly CatalogRow[] = []
   for (let names = wanted.without(catalog.names); names.size > 0; ) {
-    asked.add(names)
-    fingerprints.push(...(await ask<FingerprintRow>(fingerprintQuery(names))))
-    const found = await ask<CatalogRow>(catalogQuery(names, withFamilies))
+    requested.add(names)
+    fingerprints.push(...(await query<FingerprintRow>(fingerprintQuery(names))))
+    const found = await query<CatalogRow>(catalogQuery(names, withFamilies))
     rows = rows.concat(found)
     const further = new NameList(names.written)
-    await inSlices(collecting(further, found, asked, catalog))
-    names = further.without(asked).without(catalog.names)
+    await inSlices(collecting(further, found, requested, catalog))
+    names = further.without(requested).without(catalog.names)
   }
   const { libraries } = catalog.effects
   for (const { library } of rows) {
     if (library == null || isPlainLibrary(library) || libraries.has(library)) continue
-    libraries.set(library, await settingsOfLibrary(library, ask))
+    libraries.set(library, await settingsOfLibrary(library, query))
   }
-  await inSlices(catalog.adding(asked, rows))
+  await inSlices(catalog.adding(requested, rows))
   return fingerprints
 }
 
 /** Adds the names that the rows use to `further`. Yields after each row. */
-function* collecting(further: NameList, rows: readonly CatalogRow[], asked: NameList, catalog: Catalog): Generator<void> {
+function* collecting(further: NameList, rows: readonly CatalogRow[], requested: NameList, catalog: Catalog): Generator<void> {
   for (const { kind, name, uses, body, results } of rows) {
     if (kind === 'scope-child' || kind === 'scope-action') {
       const tables = [name, uses ?? '']
-      further.add(new NameList(tables, tables.some(table => asked.written.has(table)) ? tables : []))
+      further.add(new NameList(tables, tables.some(table => requested.written.has(table)) ? tables : []))
     } else if (uses !== null && kind !== 'path') further.add(NameList.of(catalog.analysed(uses)))
     further.add(catalog.effects.namesIn(body ?? ''))
     yield further.add(new NameList(JSON.parse(results ?? '[]')))

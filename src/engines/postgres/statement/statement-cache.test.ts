@@ -18,7 +18,7 @@ test('analyses each text once', () => {
   expect(cache.get('select  1')).not.toBe(first)
 })
 
-test('keeps the verdict until another catalog asks', () => {
+test('keeps the verdict until the catalog is replaced', () => {
   const classified = new StatementCache().get('select app.f()')
   expect(classified.judgedBy(emptyCatalog).verdict).toMatchObject({ allowed: false, unknown: true })
   const verdict = classified.judgedBy(stable).verdict
@@ -28,7 +28,7 @@ test('keeps the verdict until another catalog asks', () => {
   expect(classified.judgedBy(stable).verdict.allowed).toBe(true)
 })
 
-test('remembers that a standby has refused a text, until another catalog asks', () => {
+test('remembers that a standby has refused a text, until the catalog is replaced', () => {
   const text = '/* tidemark: replica */ select app.f()'
   const classified = new StatementCache().get(text)
   expect(classified.judgedBy(stable)).toMatchObject({ verdict: { allowed: true }, onlyReads: true })

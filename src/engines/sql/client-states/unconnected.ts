@@ -3,7 +3,7 @@ import { NotServedError } from '../../../core/routing/not-served-error.js'
 import { copyWith } from '../../../core/support/copy-with.js'
 import type { SqlClassified } from '../classified.js'
 import type { ClientStatement } from '../held-connection.js'
-import { asksForPrimary, PlainTransaction } from '../plain-transaction.js'
+import { PlainTransaction, requestsPrimary } from '../plain-transaction.js'
 import type { SqlTypes } from '../sql-types.js'
 import type { Client, ClientState, Running, StreamStatement } from './client-state.js'
 
@@ -57,7 +57,7 @@ export function holdConnectionFor<T extends SqlTypes>(
 ): Promise<unknown> {
   const { scope, options, classified } = statement
   const { kind, hint } = classified.statement
-  const readOnly = plain?.isDeferred || (kind === 'begin' && classified.statement.readOnly && !asksForPrimary(statement))
+  const readOnly = plain?.isDeferred || (kind === 'begin' && classified.statement.readOnly && !requestsPrimary(statement))
   if (!readOnly) return client.holdConnection(scope, options, plain)
 
   return client.holdConnection(scope, copyWith(options, { on: options.on ?? hint, readOnly }), plain).catch(error => {
