@@ -15,7 +15,7 @@ const OURS = ['sessions', 'commit wait', 'proxy, commit wait']
 const WITHOUT_HTTP = { 'commit wait': urls => library(urls, { guarantee: 'commit-wait' }) }
 const FAULTY = 'replica-2'
 /** A phase is judged by this many steps at its end. A step is a second, unless the run is quick. */
-const JUDGED_STEPS = 3
+const MEASURED_STEPS = 3
 const PHASES = [
   { name: 'healthy', steps: 4, begin: async () => {} },
   { name: 'dead', steps: 8, begin: cluster => cluster.kill(FAULTY) },
@@ -97,10 +97,10 @@ function summary(played, phases, faultyPort) {
   const pages = steps.flatMap(step => step.pages)
   const failedIn = some => some.filter(page => page.error !== undefined).length
   const phaseOf = ({ name }) => {
-    const judged = steps.filter(step => step.phase === name).slice(-JUDGED_STEPS)
-    const ports = judged.flatMap(step => step.pages).flatMap(page => page.port ?? [])
+    const measured = steps.filter(step => step.phase === name).slice(-MEASURED_STEPS)
+    const ports = measured.flatMap(step => step.pages).flatMap(page => page.port ?? [])
     const faultyShare = round(ports.filter(port => port === faultyPort).length / Math.max(1, ports.length), 3)
-    return { name, writeMs: unsaturatedMs(judged, 'writeMs'), pageMs: unsaturatedMs(judged, 'pageMs'), faultyShare }
+    return { name, writeMs: unsaturatedMs(measured, 'writeMs'), pageMs: unsaturatedMs(measured, 'pageMs'), faultyShare }
   }
   return {
     pages: pages.length,

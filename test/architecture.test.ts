@@ -289,7 +289,7 @@ test('errors are called as their classes are, which is derived from their codes'
   for (const [, name, code] of errors) expect(new TidemarkError(code!, '').name).toBe(name)
 })
 
-test('the history checker imports nothing from the code that it judges', () => {
+test('the history checker imports nothing from the code that it checks', () => {
   const its = imports.filter(({ file }) => file.startsWith('testing/history/'))
   expect(its.length).toBeGreaterThan(20)
   // The check of options is allowed: the checker does not judge it.

@@ -130,7 +130,7 @@ class Application {
   #route(session: () => ToolSession | undefined): Route {
     return workRoute(
       work => (work.writes === undefined ? this.#read(work, session()) : this.#write(work, session())),
-      error => this.#judge(error),
+      error => this.#classifyError(error),
     )
   }
 
@@ -175,7 +175,7 @@ class Application {
    * It is certain that nothing was committed if the statement was never sent, or the server refused it. After any other error,
    * such as a broken connection or a missing answer, the write may have been committed.
    */
-  #judge(error: unknown): Omit<Failed, 'error'> {
+  #classifyError(error: unknown): Omit<Failed, 'error'> {
     const wasNotSent = error instanceof NoPrimaryError || error instanceof NotServedError || error instanceof LostWriteError
     const possiblyLost = error instanceof LostWriteError && this.#flaw !== 'silent'
     return { certain: wasNotSent || this.#engine.isRefusal(error), possiblyLost }

@@ -32,7 +32,7 @@ import { describe, describeViolations } from './report.js'
 import { type ChaosOptions, type ChaosRun, RoundError, runChaos } from './run-chaos.js'
 import { FAULT_KINDS } from './schedule.js'
 import type { Trace } from './trace.js'
-import { holds, judge, missing } from './verdict.js'
+import { evaluate, holds, missing } from './verdict.js'
 
 const HELP = `Runs an HTTP application with Tidemark on a real cluster, under load and faults. Checks the recorded history at the end.
 
@@ -138,11 +138,11 @@ async function run(settings: Settings, terminal: Terminal): Promise<number> {
     return fail(error.trace)
   }
   terminal.progress('checking the history')
-  const judged = await judge(chaos)
-  const { verdict } = judged
-  terminal.print(...(settings.json ? [JSON.stringify(verdict)] : describe(judged, DEADLINE_MS, terminal.paint)))
+  const evaluation = await evaluate(chaos)
+  const { verdict } = evaluation
+  terminal.print(...(settings.json ? [JSON.stringify(verdict)] : describe(evaluation, DEADLINE_MS, terminal.paint)))
   if (!holds(verdict)) {
-    if (settings.json) terminal.warn(describeViolations(judged).join('\n'))
+    if (settings.json) terminal.warn(describeViolations(evaluation).join('\n'))
     return fail(chaos.trace)
   }
   if (verdict.replicaReads === 0) {

@@ -3,10 +3,10 @@ import { duration } from '../../src/cli/format.js'
 import { type Cell, table } from '../../src/cli/table.js'
 import type { Paint } from '../../src/cli/terminal.js'
 import { describeViolation, type HistoryReport } from '../../src/testing/index.js'
-import type { Judged } from './verdict.js'
+import type { Evaluation } from './verdict.js'
 
-export function describe(judged: Judged, deadlineMs: number, paint: Paint): string[] {
-  const { verdict, byDevice, byUser } = judged
+export function describe(evaluation: Evaluation, deadlineMs: number, paint: Paint): string[] {
+  const { verdict, byDevice, byUser } = evaluation
   const { ops, faults, violations, lostReported, lostUnreported, worstStallMs } = verdict
   const count = (number: number, isBad = number > 0): Cell => ({ text: String(number), style: isBad ? 'red' : 'green' })
   const { ok, failed, unknown } = byDevice.counts
@@ -23,7 +23,7 @@ export function describe(judged: Judged, deadlineMs: number, paint: Paint): stri
     ['  refused or failed', String(failed)],
     ['  without an answer', String(unknown)],
     ['fenced reads on replicas', count(verdict.replicaReads, verdict.replicaReads === 0)],
-    ['  with commit wait', count(judged.withCommitWait, judged.withCommitWait === 0)],
+    ['  with commit wait', count(evaluation.withCommitWait, evaluation.withCommitWait === 0)],
     ['writes that skipped a replica', String(verdict.skippedReplica)],
     ...Object.entries(faults).map(([kind, times]): Cell[] => [`fault: ${kind}`, times === 0 ? count(0, true) : String(times)]),
     ['violations', count(violations)],
@@ -35,12 +35,12 @@ export function describe(judged: Judged, deadlineMs: number, paint: Paint): stri
     ...table([{ title: '' }, { title: '', align: 'right' }], rows, paint).slice(1),
     '',
     ...rulesOf(byDevice, byUser, paint),
-    ...describeViolations(judged),
+    ...describeViolations(evaluation),
   ]
 }
 
 /** The first violations of each rule, with their counterexamples, as the checker describes them. */
-export function describeViolations({ byDevice, byUser }: Judged): string[] {
+export function describeViolations({ byDevice, byUser }: Evaluation): string[] {
   return [...byDevice.violations, ...byUser.violations].flatMap(violation => ['', ...describeViolation(violation)])
 }
 

@@ -32,10 +32,10 @@ export function send(response: ServerResponse, status: number, body: unknown): v
   response.writeHead(status, { 'content-type': 'application/json' }).end(JSON.stringify(body))
 }
 
-/** A route for a device's reads and writes. `judge` says what an error means. */
+/** A route for a device's reads and writes. `classifyError` says what an error means. */
 export function workRoute(
   work: (request: WorkRequest) => Promise<Done>,
-  judge: (error: unknown) => Omit<Failed, 'error'>,
+  classifyError: (error: unknown) => Omit<Failed, 'error'>,
 ): Route {
   return async (request, response) => {
     const body = (await json(request)) as WorkRequest
@@ -44,7 +44,7 @@ export function workRoute(
     } catch (error) {
       const { code, message } = error as { readonly code?: unknown; readonly message?: unknown }
       const parts = [code, message].filter(part => part !== undefined)
-      send(response, 503, { error: parts.join(': ').slice(0, 200), ...judge(error) })
+      send(response, 503, { error: parts.join(': ').slice(0, 200), ...classifyError(error) })
     }
   }
 }

@@ -20,7 +20,7 @@ export interface Verdict {
   readonly worstStallMs: number
 }
 
-export interface Judged {
+export interface Evaluation {
   readonly verdict: Verdict
   /** Reads with commit wait that replicas served. */
   readonly withCommitWait: number
@@ -29,7 +29,7 @@ export interface Judged {
   readonly byUser: HistoryReport
 }
 
-export async function judge({ faults, trace, proxy, skippedReplica }: ChaosRun): Promise<Judged> {
+export async function evaluate({ faults, trace, proxy, skippedReplica }: ChaosRun): Promise<Evaluation> {
   const byDevice = await checkHistory(trace.byDevice())
   const byUser = await checkHistory(trace.byUser())
   const { reported, total } = byDevice.lostWrites

@@ -1,5 +1,5 @@
-import { catchUncaught } from './judge.js'
 import { type Failure, runBatch } from './run-batch.js'
+import { catchUncaught } from './run-case.js'
 import type { Finding, Target, TargetSource } from './target.js'
 
 /** The length of a target's turn. Short turns give each target its share, whenever the time is over. */

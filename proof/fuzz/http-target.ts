@@ -105,7 +105,7 @@ export const httpCases: fc.Arbitrary<HttpCase> = fc
   })
 
 /** Checks a session's history. It must have at least the old history, and at most the positions of the client's valid tokens. */
-export function judgeHistory(
+export function checkSessionHistory(
   history: History,
   user: string | undefined,
   headers: Headers,
@@ -143,7 +143,7 @@ export function httpTarget({ db = new FuzzDatabase() }: HttpTargetOptions = {}):
     check({ user, good, cookie, token }) {
       const values: Record<string, string | null> = { Cookie: cookie, 'Tidemark-Token': token }
       const exchange = open({ get: name => values[name] ?? null }, { user })
-      const finding = judgeHistory(exchange.session.history, user, { cookie, token }, good, truth)
+      const finding = checkSessionHistory(exchange.session.history, user, { cookie, token }, good, truth)
       seen.count(exchange.session.history === EMPTY_HISTORY ? 'nothing believed' : 'something believed')
       return finding ?? answered(exchange, seen)
     },

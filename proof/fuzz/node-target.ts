@@ -2,7 +2,7 @@ import { createServer } from 'node:http'
 import { type AddressInfo, connect } from 'node:net'
 import fc from 'fast-check'
 import { readYourWrites } from '../../src/http/node.js'
-import { FuzzDatabase, type HttpCase, type HttpTargetOptions, httpCases, judgeHistory } from './http-target.js'
+import { checkSessionHistory, FuzzDatabase, type HttpCase, type HttpTargetOptions, httpCases } from './http-target.js'
 import { Tally, type Target } from './target.js'
 
 interface NodeCase {
@@ -46,7 +46,7 @@ export async function openNodeTarget({ db = new FuzzDatabase() }: HttpTargetOpti
       if (believed === undefined) return undefined
       // The server does not know the user, so bound tokens of all users count as valid.
       const { cookie, token, genuine } = input.case
-      return judgeHistory(
+      return checkSessionHistory(
         (believed as NonNullable<FuzzDatabase['current']>).history,
         undefined,
         { cookie, token },

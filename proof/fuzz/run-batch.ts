@@ -1,5 +1,5 @@
 import fc from 'fast-check'
-import { judge } from './judge.js'
+import { runCase } from './run-case.js'
 import type { Finding, Target } from './target.js'
 
 export interface BatchOptions {
@@ -49,7 +49,7 @@ export async function runBatch<Case>(target: Target<Case>, options: BatchOptions
     // Do not use fast-check's time limits: they abandon the running case, and it would disturb the next one.
     if (performance.now() >= endsAt && reaches.every(name => name in target.seen.counts)) return
     cases++
-    const finding = await judge(target as Target, input)
+    const finding = await runCase(target as Target, input)
     if (finding !== undefined) throw new FoundError(finding)
   })
   const once = path === undefined ? { numRuns: MAX_CASES } : { numRuns: 1, path }

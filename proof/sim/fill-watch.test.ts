@@ -44,7 +44,7 @@ async function rulesBroken(first: string | undefined, second: string | undefined
   shown = NOTHING
   await set(WITHOUT_OLD)
   const violations = new Violations()
-  watch.judge({ operations: [], truth: TRUTH, excuse: () => rivals }, violations)
+  watch.check({ operations: [], truth: TRUTH, excuse: () => rivals }, violations)
   return violations.all.map(({ rule }) => rule)
 }
 

@@ -56,7 +56,7 @@ export class FillWatch {
    * Checks all fills. A value may lack writes that a failover has lost. A later tombstone drops the position of a write that its
    * process's primary lacks: otherwise the key could never be cached again.
    */
-  judge({ truth, excuse }: Facts, violations: Violations): void {
+  check({ truth, excuse }: Facts, violations: Violations): void {
     for (const { key, shown, after, tombstones } of this.#fills) {
       const isMissing = ({ written: [at, value] }: Invalidated) =>
         truth.isKept(at, value) && !truth.includes(at, shown.get(at) ?? null, value)

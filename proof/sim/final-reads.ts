@@ -33,16 +33,16 @@ export async function finalReads(world: SimWorld): Promise<void> {
   }
   await world.simulation.sleep(REST_MS)
   const isClosed = primary !== undefined && hasGap(primary) && world.excuse('gap-on-primary')
-  const judge = (look: Look) => (isClosed ? look() : judgeRest(look, world))
+  const check = (look: Look) => (isClosed ? look() : checkAtRest(look, world))
   const routers = world.routers.length
   for (let round = 0; round < FINAL_ROUNDS; round++) {
     for (const [i, device] of [...world.devices.keys()].entries()) {
       const look = () => request(readOfAll(world, device, (i + round) % routers, round > 1), world)
       if (round < FINAL_ROUNDS - 1) await look()
-      else await judge(look)
+      else await check(look)
     }
   }
-  if (world.plan.latest !== undefined) await readBesideOpenTransaction(world, judge)
+  if (world.plan.latest !== undefined) await readBesideOpenTransaction(world, check)
 }
 
 /** A crash that takes commits which were applied out of order leaves a gap for good. No fence behind it opens, as the manual says. */
@@ -52,13 +52,13 @@ function hasGap(primary: Server): boolean {
 }
 
 /** Checks that replicas go on serving `latest` while an open transaction has logged changes that no replica gets. */
-async function readBesideOpenTransaction(world: SimWorld, judge: (look: Look) => Promise<unknown>): Promise<void> {
+async function readBesideOpenTransaction(world: SimWorld, check: (look: Look) => Promise<unknown>): Promise<void> {
   const step = { kind: 'sessionless-read', at: 0, router: 0, keys: world.plan.keys, ladder: REPLICA_FIRST } as const
   const look = () => readSessionless(step, world)
-  await judge(look)
+  await check(look)
   const { primary } = world.cluster
   if (primary !== undefined) logOpenChange(primary, world)
-  await judge(look)
+  await check(look)
 }
 
 /**
@@ -68,7 +68,7 @@ async function readBesideOpenTransaction(world: SimWorld, judge: (look: Look) =>
  * there are connections. Broken connections may also have put off the report of a loss, which the primary serves. That earns
  * one more repetition, and no second one.
  */
-async function judgeRest(look: Look, { recorder, simulation, violations }: SimWorld): Promise<void> {
+async function checkAtRest(look: Look, { recorder, simulation, violations }: SimWorld): Promise<void> {
   let isLossReported = false
   for (let failed = 1; ; failed++) {
     const index = recorder.noted.length

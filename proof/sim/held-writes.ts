@@ -69,7 +69,7 @@ async function write(step: HeldWriteStep, noted: Noted, db: SimulatedDatabase, s
  * Checks what the checker cannot: an error tells of rows, too. Those are the rows that a transaction has met before its
  * rollback, and the write's own if it was committed before the caller gave up.
  */
-export function judgeErrors(facts: Facts, violations: Violations): void {
+export function checkErrors(facts: Facts, violations: Violations): void {
   const { operations, truth } = facts
   const reads = operations.filter(({ status, achieved }) => status === 'ok' && achieved === 'commit-wait')
   for (const by of operations) {

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { judgeDiverged, judgeOwnCaches, Violations } from './own-rules.js'
+import { checkDiverged, checkOwnCaches, Violations } from './own-rules.js'
 import type { Noted } from './recorder.js'
 import { SimWorld } from './sim-world.js'
 import { Truth } from './truth.js'
@@ -21,7 +21,7 @@ const CACHED: Noted = { ...BASE, id: 3, start: 4, end: 5, status: 'ok', reads: [
 
 function rulesBroken(operations: readonly Noted[]): readonly string[] {
   const violations = new Violations()
-  judgeOwnCaches(operations, violations)
+  checkOwnCaches(operations, violations)
   return violations.all.map(({ rule }) => rule)
 }
 
@@ -65,7 +65,7 @@ test('a lost write may be shown to a session that wrote before the loss, and not
   ]
   const broken = (...ends: number[]) => {
     const violations = new Violations()
-    judgeDiverged({ operations, truth: truthOf(ends), excuse: () => false }, violations)
+    checkDiverged({ operations, truth: truthOf(ends), excuse: () => false }, violations)
     return violations.all.map(({ rule }) => rule)
   }
   expect(broken(3)).toEqual(['lost-stays-lost'])

@@ -50,7 +50,7 @@ export class Violations {
 const MAX_PER_RULE = 3
 
 /** Judges the operations of all clients together. `quorums`: a quorum of nodes has every acknowledged write. */
-export function judgeOperations(facts: Facts, quorums: boolean, violations: Violations): void {
+export function checkOperations(facts: Facts, quorums: boolean, violations: Violations): void {
   const { operations, truth, excuse } = facts
   const reads = operations.filter(({ status, reads }) => status === 'ok' && reads !== undefined)
   const kept = writesOf(operations).filter(({ key, value }) => truth.isKept(key, value))
@@ -84,7 +84,7 @@ export function judgeOperations(facts: Facts, quorums: boolean, violations: Viol
 }
 
 /** Checks the values that caches of known users have shown. */
-export function judgeOwnCaches(operations: readonly Noted[], violations: Violations): void {
+export function checkOwnCaches(operations: readonly Noted[], violations: Violations): void {
   const known = new Map<string, number>()
   const name = (user: string, key: string, value: string | null) => `${user} ${key} ${value}`
   for (const { user, start, reads = [], unheard = [], writes = [], fromOwnCache } of operations) {
@@ -107,7 +107,7 @@ export function judgeOwnCaches(operations: readonly Noted[], violations: Violati
  * Checks that servers had all writes of a session when they served its fenced reads: for all keys, not only for the ones that
  * were read.
  */
-export function judgeServers(facts: Facts, violations: Violations): void {
+export function checkServers(facts: Facts, violations: Violations): void {
   const { operations, truth } = facts
   const kept = new Map<string, Write[]>()
   for (const write of writesOf(operations)) {
@@ -138,7 +138,7 @@ export function judgeServers(facts: Facts, violations: Violations): void {
  * A write is lost when the last primary that has it ends. A later commit that survives does not prove that this time has come:
  * replicas apply domains independently, so a failover can keep that commit and lose the earlier one.
  */
-export function judgeDiverged({ operations, truth, excuse }: Facts, violations: Violations): void {
+export function checkDiverged({ operations, truth, excuse }: Facts, violations: Violations): void {
   const lostAt = (key: string, value: string) =>
     truth.terms.findLast(({ values }) => truth.includes(key, values.get(key) ?? null, value))?.endedAt ??
     truth.shownAt(key, value)

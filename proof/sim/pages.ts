@@ -54,7 +54,7 @@ export async function readPage({ router, keys, pauseMs, servers }: PageStep, wor
 }
 
 /** A value that a failover has lost is not owed. */
-export function judgePages(facts: Facts, violations: Violations): void {
+export function checkPages(facts: Facts, violations: Violations): void {
   const { operations, truth, excuse } = facts
   for (const read of operations.filter(({ achieved, earlier }) => earlier !== undefined && achieved !== 'eventual')) {
     const rule = read.asked === 'commit-wait' ? 'one-database' : 'request-in-order'

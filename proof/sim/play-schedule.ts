@@ -1,11 +1,11 @@
 /** Plays a schedule in virtual time, and judges the result. */
 
 import type { HistoryRecord } from '../../src/testing/history/record.js'
+import { checkWorld } from './check-world.js'
 import type { Assumption } from './fault-model.js'
 import { applyFault } from './faults.js'
 import { finalReads } from './final-reads.js'
 import { writeAndLook } from './held-writes.js'
-import { judgeWorld } from './judge-world.js'
 import { observeEvents } from './observe-events.js'
 import { readSessionless, writeOutside } from './outsiders.js'
 import { readPage } from './pages.js'
@@ -37,7 +37,7 @@ export async function playSchedule(schedule: Schedule): Promise<Played> {
   const ignore = observeEvents(world)
   try {
     await play(schedule, world)
-    const records = await judgeWorld(world)
+    const records = await checkWorld(world)
     return {
       records,
       events: world.events,

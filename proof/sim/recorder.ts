@@ -110,7 +110,7 @@ const UNRECORDED: ReadonlySet<keyof Noted> = new Set([
  * The record of an operation has only facts that a client can know. `joined`: the sessions of the history are users, not devices.
  *
  * An author's own cache belongs to the user. So if sessions are devices, the record does not mention the cache, and
- * `judgeOwnCaches` checks it.
+ * `checkOwnCaches` checks it.
  */
 export function recordOf(noted: Noted, joined: boolean): OperationRecord {
   const record: Record<string, unknown> = { type: 'op' }

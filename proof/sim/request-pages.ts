@@ -35,7 +35,7 @@ export function drawRequestPages(schedule: Schedule): Schedule {
   return { ...schedule, steps: [...schedule.steps, ...pages].sort((a, b) => a.at - b.at) }
 }
 
-/** `judgePages` checks each read against the earlier ones. Never rejects. */
+/** `checkPages` checks each read against the earlier ones. Never rejects. */
 export async function requestPage({ router, keys, reads }: RequestPageStep, world: SimWorld): Promise<void> {
   const { running } = world.routers[router]!
   if (running === undefined) return

@@ -31,7 +31,7 @@ afterAll(() => {
   rmSync(directory, { recursive: true })
 })
 
-test('a history without a violation: exit code 0 and what was judged', async () => {
+test('a history without a violation: exit code 0 and what was checked', async () => {
   const { code, stdout, stderr } = await cli.run(['check', file('good.jsonl')])
   expect([code, stderr]).toEqual([0, ''])
   expect(stdout).toContain('2 operations (1 with reads, 1 with writes) of 1 sessions on 1 keys')

@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { Browser, UnavailableError } from '../../src/cli/demo/browser.js'
-import { judge } from '../../src/cli/demo/once.js'
+import { evaluate } from '../../src/cli/demo/once.js'
 import type { DemoState } from '../../src/cli/demo/pages.js'
 import { photoRoutes } from '../../src/cli/demo/photo-app.js'
 import type { Store } from '../../src/cli/demo/policies.js'
@@ -313,7 +313,7 @@ describe('presets', () => {
 
 describe('a lost write', () => {
   test('is a violation only if it was not reported', async () => {
-    const judged = async (mayLack: boolean, cookies: string) => {
+    const readAs = async (mayLack: boolean, cookies: string) => {
       const scoreboard = new Scoreboard(['tidemark'], ['primary'])
       const store: Store = { write: async () => [], read: async () => ({ rows: [], node: 'primary', mayLack }) }
       const handle = (req: IncomingMessage, res: ServerResponse) =>
@@ -329,11 +329,11 @@ describe('a lost write', () => {
     }
     const author = 'tidemark-demo-author=0123456789abcdef'
     const posted = `tidemark-demo-last-post=${encodeURIComponent(JSON.stringify(['tidemark', 7, 'Gone', false]))}`
-    const silent = await judged(false, `${author}; ${posted}`)
+    const silent = await readAs(false, `${author}; ${posted}`)
     expect(silent).toMatchObject({ violations: 1, lostWritesReported: 0, page: expect.stringContaining('is missing') })
-    const reported = await judged(true, `${author}; ${posted}`)
+    const reported = await readAs(true, `${author}; ${posted}`)
     expect(reported).toMatchObject({ violations: 0, lostWritesReported: 1, page: expect.stringContaining('was lost') })
-    const later = await judged(false, `${author}; ${reported.cookie}`)
+    const later = await readAs(false, `${author}; ${reported.cookie}`)
     expect(later).toMatchObject({ violations: 0, lostWritesReported: 0, page: expect.stringContaining('was lost') })
   })
 })
@@ -423,7 +423,7 @@ describe('--once', { timeout: ONCE_TIMEOUT_MS }, () => {
     return { name, violations, ...counts, readsByNode: { primary: 20, 'replica-1': 80 }, followerReadsByNode }
   }
   const verdict = (any: Score, tidemark: Score, commitWait = score('commit wait', 0, 9)) =>
-    judge([any, score('primary', 0), tidemark, commitWait], 'primary').kind
+    evaluate([any, score('primary', 0), tidemark, commitWait], 'primary').kind
 
   test('proves nothing when nothing was missed, and fails when Tidemark missed something or the primary served followers', () => {
     expect(verdict(score('any replica', 7), score('tidemark', 0))).toBe('proved')
@@ -434,6 +434,6 @@ describe('--once', { timeout: ONCE_TIMEOUT_MS }, () => {
     expect(verdict(score('any replica', 7), score('tidemark', 0), score('commit wait', 1))).toBe('failed')
     // A quorum reads from the freshest server, which may be the primary.
     const scores = [score('any replica', 7), score('primary', 0), score('tidemark', 0, 1), score('commit wait', 0)]
-    expect(judge(scores, 'primary', 'quorum').kind).toBe('proved')
+    expect(evaluate(scores, 'primary', 'quorum').kind).toBe('proved')
   })
 })

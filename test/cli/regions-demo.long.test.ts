@@ -3,7 +3,7 @@ import type { ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import type { Browser, BrowserContextOptions, Page } from 'playwright-core'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
-import { judgeJourneys } from '../../src/cli/demo/regions/journey.js'
+import { evaluateJourneys } from '../../src/cli/demo/regions/journey.js'
 import type { PolicyName } from '../../src/cli/demo/regions/region-policies.js'
 import type { Score } from '../../src/cli/demo/scoreboard.js'
 import { chromiumMissing, launch } from '../dashboard/served-dashboard.js'
@@ -50,7 +50,7 @@ describe('--regions --once', () => {
     '%s: the nearest replica missed %i, Tidemark %i, and %i of 50 followers were served near them',
     (kind, missed, own, local) => {
       const scores = [score('nearest-replica', missed), score('home-region', 0), score('tidemark', own, local)]
-      expect(judgeJourneys(scores).kind).toBe(kind)
+      expect(evaluateJourneys(scores).kind).toBe(kind)
     },
   )
 

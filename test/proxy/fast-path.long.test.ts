@@ -49,7 +49,7 @@ describe.each([
     }
   })
 
-  test('the fence is judged for each read', async () => {
+  test('the fence is checked for each read', async () => {
     const way = await open(options, first)
     await way.value('select max(id) from notes')
     await cluster.pause('replica-1')

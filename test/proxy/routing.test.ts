@@ -522,7 +522,7 @@ describe("a client's state", () => {
   })
 })
 
-test('each database is judged by its own catalog', async () => {
+test('each database is classified by its own catalog', async () => {
   await cluster.query('primary', 'create database other')
   const client = await RawClient.open(Object.assign(new URL(proxy.url), { pathname: '/other' }).href)
   await client.value("create view three as select set_config('app.n', '1', false); create table four as select 4")

@@ -214,7 +214,7 @@ test('expire goes by the time of the last raise, to a hundredth of retainMs', as
   expect(await known(store)).toEqual([A9, undefined, undefined])
 })
 
-test('a row that is raised while it is being judged is judged again, or left alone', async () => {
+test('a row that is raised while it is being checked is checked again, or left alone', async () => {
   const table = newTable()
   const store = postgresTokenStore({ table, retainMs: 0 })(query)
   await store.raise('ann', A1)

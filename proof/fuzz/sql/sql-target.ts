@@ -68,7 +68,7 @@ async function prepared(cluster: Cluster, { override = classify => classify }: S
   await client.end()
 
   const cache = new StatementCache()
-  const classify = override(text => cache.get(text).judgedBy(catalog).verdict.allowed)
+  const classify = override(text => cache.get(text).classifyWith(catalog).verdict.allowed)
   const primary = await Observer.ofPrimary(cluster.url('primary'))
   const standby = Observer.ofStandby(cluster.url('replica-1'))
   const seen = new Tally()

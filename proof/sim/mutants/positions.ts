@@ -73,7 +73,7 @@ export const POSITION_MUTANTS: readonly Mutant[] = [
     breaks: 'a router does not look for the new primary when it gets a token of a later history',
     edits: [
       {
-        file: 'src/core/execution/judge.js',
+        file: 'src/core/execution/lost-write-detector.js',
         find: '!someLineage(history, each => isLater(each, lineage))',
         replace: 'true',
       },

@@ -45,7 +45,7 @@ export async function playRegions(schedule: RegionSchedule): Promise<Played> {
   await simulation.run({ until: simulation.now() + QUIET_MS })
   begin(Promise.all(travellers.map((_, traveller) => readEverywhere(traveller, world))))
   await finish()
-  judgeRegions(world)
+  checkRegions(world)
   for (const { db } of regions) begin(db!.close())
   await finish()
   await simulation.run({ until: simulation.now() + CLOSING_MS })
@@ -73,7 +73,7 @@ async function readEverywhere(traveller: number, world: RegionsWorld): Promise<v
 }
 
 /** All regions must have the same rows now. Only then not, if they may have been ahead of a standby that was promoted. */
-function judgeRegions(world: RegionsWorld): void {
+function checkRegions(world: RegionsWorld): void {
   const skipped = world.subscriptions.reduce((sum, subscription) => sum + subscription.skipped, 0)
   world.tally.add('regions: commits skipped', skipped)
   for (const { id } of world.travellers) {

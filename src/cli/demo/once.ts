@@ -82,7 +82,7 @@ export async function persistently(request: () => Promise<string>, deadline: num
 }
 
 /** Judges a run by its counts. `proved`: authors missed own writes with any replica, and missed none with Tidemark. */
-export function judge(scores: readonly Score[], primary: string, preset: PresetName = DEFAULT_PRESET): Verdict {
+export function evaluate(scores: readonly Score[], primary: string, preset: PresetName = DEFAULT_PRESET): Verdict {
   const [anyReplica, , tidemark, commitWait] = scores as [Score, Score, Score, Score]
   for (const [title, { violations }] of Object.entries({ Tidemark: tidemark, 'Commit wait': commitWait })) {
     if (violations === 0) continue

@@ -9,7 +9,7 @@ import type { Paint } from '../terminal.js'
 import { Backend } from './backend.js'
 import type { Demo, OnceOptions, Report, StartOptions } from './demo.js'
 import { DemoServer } from './demo-server.js'
-import { judge, runScenario } from './once.js'
+import { evaluate, runScenario } from './once.js'
 import type { Score } from './scoreboard.js'
 
 export interface ReplicasDemoOptions extends StartOptions {
@@ -54,7 +54,7 @@ export class ReplicasDemo implements Demo {
     return {
       json: { replicas: nodes.length - 1, lagMs, preset, policies: scores.map(report) },
       table: paint => [`${this.about} Tidemark’s preset is ${preset}.`, '', ...scoreTable(scores, paint)],
-      verdict: judge(scores, primary, preset),
+      verdict: evaluate(scores, primary, preset),
     }
   }
 

@@ -798,7 +798,7 @@ describe('staleness', () => {
       delayMs: fc.integer({ min: 0, max: 10 }),
       lagMs: fc.integer({ min: 0, max: 60 }),
     })
-    let judged = 0
+    let checked = 0
     fc.assert(
       fc.property(fc.array(event, { minLength: 5, maxLength: 100 }), events => {
         const cluster = newCluster(1)
@@ -819,14 +819,14 @@ describe('staleness', () => {
           cluster.observe(replica, answer('replica', offsetAt(shown), sentAt, { receivedAt: now }))
           const staleMs = cluster.stalenessMs(replica, now)
           if (staleMs === undefined) continue
-          judged++
+          checked++
           // Everything that the primary had then is shown by the replica now.
           expect(offsetAt(now - staleMs) <= replica.applied!).toBe(true)
         }
       }),
       { numRuns: 500 },
     )
-    expect(judged).toBeGreaterThan(1_000)
+    expect(checked).toBeGreaterThan(1_000)
   })
 })
 

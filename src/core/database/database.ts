@@ -18,7 +18,7 @@ import { outOfSync } from '../commit-wait/out-of-sync.js'
 import { OperatorLog } from '../events/operator-log.js'
 import { type Stats, StatsCollector } from '../events/stats.js'
 import type { Engine, EngineNode, Lease, NodeSpec } from '../execution/engine.js'
-import { Judge } from '../execution/judge.js'
+import { LostWriteDetector } from '../execution/lost-write-detector.js'
 import { SILENT_AFTER } from '../failover/choose-primary.js'
 import { lagLimitsOf } from '../node/lag-limits.js'
 import type { Node } from '../node/node.js'
@@ -178,7 +178,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
       router,
       monitor: this.#monitor,
       nodes: this.#byNode,
-      judge: new Judge(cluster, this.#monitor, readHistory, clock),
+      lostWriteDetector: new LostWriteDetector(cluster, this.#monitor, readHistory, clock),
       caches: new SessionCaches(this.#config.sessionCache),
       configuredLadder: this.#ladder,
       get ladder() {

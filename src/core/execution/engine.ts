@@ -12,7 +12,7 @@
  *
  * 1. This file, then `execution-context.ts`.
  * 2. `fences.ts`: the fence of a session's read. `settle-by-primary.ts` finds a position for an uncertain session.
- * 3. `judge.ts`, `cut-off-writes.ts`: which writes a failover or a crash has lost.
+ * 3. `lost-write-detector.ts`, `cut-off-writes.ts`: which writes a failover or a crash has lost.
  * 4. `primary-access.ts` finds a connection to the primary. `in-flight.ts` cuts the work on a replaced server.
  *    `failover-wait.ts` and `failover-retry.ts` let requests wait for the next primary.
  * 5. `log-flusher.ts`: has the primary flush a position that replicas would otherwise get late.

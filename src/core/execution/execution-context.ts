@@ -16,7 +16,7 @@ import type { Session } from '../session/session.js'
 import type { TokenlessGuarantee } from '../token/history.js'
 import type { Engine, EngineNode, Lease, NodeSpec } from './engine.js'
 import type { LostWrites } from './errors.js'
-import type { Judge } from './judge.js'
+import type { LostWriteDetector } from './lost-write-detector.js'
 import type { RetryRule } from './replica-errors.js'
 
 /**
@@ -45,7 +45,7 @@ export interface ExecutionContext<L extends Lease, N extends EngineNode<L>> exte
   readonly router: Router
   readonly monitor: Monitor
   readonly nodes: ReadonlyMap<Node, N>
-  readonly judge: Judge
+  readonly lostWriteDetector: LostWriteDetector
   readonly caches: SessionCaches
   readonly ladder: Ladder
   readonly writePolicy: WritePolicy | undefined

@@ -41,7 +41,7 @@ export class Fences<L extends Lease, N extends EngineNode<L>> {
   ): Fence | Promise<Fence> {
     const lookup = session.startLookup()
     if (lookup !== undefined) return lookup.then(() => this.of(session, scopes, signal, onPrimary))
-    return this.#judged(session, scopes, signal, onPrimary)
+    return this.#preparedFence(session, scopes, signal, onPrimary)
   }
 
   /** As {@link of}, for a read that the ladder routes by the session's positions alone. */
@@ -60,16 +60,16 @@ export class Fences<L extends Lease, N extends EngineNode<L>> {
    * keeps the position, and the user's next read by the ladder reports the loss.
    */
   onPrimary(session: Session, signal: AbortSignal | undefined): Fence | Promise<Fence> {
-    const checksStore = this.#context.judge.hasSeenFailover || session.needs.request === undefined
-    return checksStore ? this.of(session, undefined, signal, true) : this.#judged(session, undefined, signal, true)
+    const checksStore = this.#context.lostWriteDetector.hasSeenFailover || session.needs.request === undefined
+    return checksStore ? this.of(session, undefined, signal, true) : this.#preparedFence(session, undefined, signal, true)
   }
 
-  #judged(session: Session, scopes: readonly ScopeId[] | undefined, signal: AbortSignal | undefined, onPrimary: boolean) {
-    const { judge } = this.#context
+  #preparedFence(session: Session, scopes: readonly ScopeId[] | undefined, signal: AbortSignal | undefined, onPrimary: boolean) {
+    const { lostWriteDetector } = this.#context
     // Only once. A position that cannot be judged after that is not waited for again.
-    const judging = onPrimary ? judge.prepareOnPrimary(session) : judge.prepare(session)
-    if (judging === undefined) return this.#fenceNow(session, scopes, signal)
-    return judging.then(() => this.#fenceNow(session, scopes, signal))
+    const preparing = onPrimary ? lostWriteDetector.prepareOnPrimary(session) : lostWriteDetector.prepare(session)
+    if (preparing === undefined) return this.#fenceNow(session, scopes, signal)
+    return preparing.then(() => this.#fenceNow(session, scopes, signal))
   }
 
   /**
@@ -91,8 +91,8 @@ export class Fences<L extends Lease, N extends EngineNode<L>> {
    * of a write is not known, a write may be lost, or it has not arrived from another region. Never rejects.
    */
   async isCertain(session: Session): Promise<boolean> {
-    const { cluster, judge } = this.#context
-    await judge.prepare(session)
+    const { cluster, lostWriteDetector } = this.#context
+    await lostWriteDetector.prepare(session)
     const fence = fenceOf(session.causal.here, session.guarantee, cluster)
     return !session.causal.lacksAbroad && (fence.kind === 'none' || fence.kind === 'at')
   }
@@ -102,8 +102,8 @@ export class Fences<L extends Lease, N extends EngineNode<L>> {
    * First it asks the servers what the failover has kept, if that is not known yet. Never rejects.
    */
   async keptOf(position: Position): Promise<Position> {
-    const { cluster, judge } = this.#context
-    await judge.preparePosition(position)
+    const { cluster, lostWriteDetector } = this.#context
+    await lostWriteDetector.preparePosition(position)
     return keptOf(position, cluster)
   }
 

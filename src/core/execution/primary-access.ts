@@ -59,8 +59,8 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
    * shares them fairly with others. `spentMs`: the part of the user's connection timeout that the request has used already.
    */
   async acquire(signal?: AbortSignal, session?: Session, caller = session?.caller, spentMs = 0): Promise<NodeLease<L>> {
-    const { cluster, monitor, judge } = this.#context
-    const finding = session === undefined ? undefined : judge.findLaterPrimary(session)
+    const { cluster, monitor, lostWriteDetector } = this.#context
+    const finding = session === undefined ? undefined : lostWriteDetector.findLaterPrimary(session)
     if (finding !== undefined) await untilAborted(finding, signal)
 
     let hasReconnected = false

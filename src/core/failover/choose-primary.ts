@@ -24,7 +24,7 @@
  *    `rival-timelines.ts`.
  *
  * Outside this folder, `database/decisions.ts` has the decision stored. `execution/in-flight.ts` cuts the work on a deposed
- * primary, and `execution/judge.ts` finds the lost writes.
+ * primary, and `execution/lost-write-detector.ts` finds the lost writes.
  *
  * **Only an authority can settle these cases.** Tidemark follows an authority, and never judges it
  * (`cluster/authority.ts`).

@@ -120,9 +120,9 @@ export class ReplicaGtids {
     const { executed } = pending
     const { first, last, before } = term
     // Once the replica has passed, new GTIDs of the primary's own source UUIDs can only come from the primary.
-    const isJudged = (uuid: string) => this.#base === undefined || !term.isOwn(uuid)
+    const isCompared = (uuid: string) => this.#base === undefined || !term.isOwn(uuid)
     const ahead = [...executed.highest.keys()].filter(
-      uuid => term.lacks(executed, uuid) && isJudged(uuid) && !isErrant(uuid, executed),
+      uuid => term.lacks(executed, uuid) && isCompared(uuid) && !isErrant(uuid, executed),
     )
     if (ahead.length > 0 && last.sentAt < pending.receivedAt) return
     for (const uuid of ahead) this.#noteExtra(uuid, executed, term, false)

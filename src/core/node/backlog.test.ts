@@ -12,7 +12,7 @@ test.each<[string, Partial<Observation>, Partial<Observation>, number]>([
   ['awaits the rest of a record', { flushed: 60n }, { replayAgeMs: 90_000, tornAt: 60n }, 0],
   ['has not got the flushed rest of a record', { flushed: 70n }, { replayAgeMs: 90_000, tornAt: 60n }, 90_000],
   ['has not applied a record that ends with its page', { flushed: 100n }, { replayAgeMs: 90_000, tornAt: 100n }, 90_000],
-])('a new process judges a replica that %s', (_, ofPrimary, ofReplica, behindMs) => {
+])('a new process estimates the lag of a replica that %s', (_, ofPrimary, ofReplica, behindMs) => {
   const cluster = newCluster(1)
   cluster.resume(() => {
     cluster.observe(cluster.node('r1'), answer('replica', 50, 0, ofReplica))

@@ -83,7 +83,7 @@ describe('a position of an older history', () => {
     expect(fence(both)).toEqual({ kind: 'possibly-lost', position: at('8/1', 5n), verdict: 'foreign' })
   })
 
-  test('is judged again when a failover happens during the read, also for an uncertain session', () => {
+  test('is checked again when a failover happens during the read, also for an uncertain session', () => {
     const before = clusterAt(100, 80, 50)
     for (const uncertain of [false, true]) {
       const fenceThen = (offset: bigint) => fence(wrote(at(T1, offset), { uncertain }), before)

@@ -202,8 +202,8 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
 
     const session = typeof scope === 'object' ? scope : undefined
     const needs = isRead ? (options.needs ?? needsOf(scope, { guarantee: options.guarantee })) : undefined
-    const judged = this.#fenceOf(session, isRead, signal)
-    const fence = judged instanceof Promise ? await untilAborted(judged, signal) : judged
+    const prepared = this.#fenceOf(session, isRead, signal)
+    const fence = prepared instanceof Promise ? await untilAborted(prepared, signal) : prepared
     const request = this.#requestOf(options, session, needs, fence)
 
     // 1. Get a connection to the primary.
@@ -246,7 +246,7 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
   #fenceOf(session: Session | undefined, isRead: boolean, signal: AbortSignal | undefined): Fence | Promise<Fence> {
     if (session === undefined) return NO_FENCE
     if (isRead) return this.#fences.onPrimary(session, signal)
-    return this.#context.judge.findLaterPrimary(session)?.then(() => NO_FENCE) ?? NO_FENCE
+    return this.#context.lostWriteDetector.findLaterPrimary(session)?.then(() => NO_FENCE) ?? NO_FENCE
   }
 
   #requestOf<R>(

@@ -125,7 +125,7 @@ export class ReplicaRead {
 
   onAnswer(answer: ReplicaAnswer): void {
     try {
-      if (answer.isHeld) this.#judge(answer)
+      if (answer.isHeld) this.#handleAnswer(answer)
       else this.#finish(answer)
     } catch (error) {
       this.client.fail(error)
@@ -219,7 +219,7 @@ export class ReplicaRead {
     this.#answer.send()
   }
 
-  #judge(answer: ReplicaAnswer): void {
+  #handleAnswer(answer: ReplicaAnswer): void {
     const { node } = answer.connection
     const isLost = !answer.isWhole && answer.connection.isClosed
     this.#writes ||= answer.writes

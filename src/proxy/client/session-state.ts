@@ -138,7 +138,7 @@ export class SessionState {
     this.#hasWritten ||= statement.kind !== 'session'
     // Any program may replace the code, so its analysis only decides whether the session can be rebuilt.
     if (reachesCode !== false && statement.kind !== 'session') this.#expire()
-    if (this.#judge(classified)) return
+    if (this.#noteEffects(classified)) return
     if (this.#suspects.size < MAX_NAMES) this.#suspects.add(text)
     else this.leave('anything')
   }
@@ -293,11 +293,11 @@ export class SessionState {
     if (this.#codeChanges !== this.catalog.codeChanges && this.#hasWritten) this.leave('anything')
     this.#codeChanges = this.catalog.codeChanges
     if (this.#suspects.size === 0) return
-    for (const text of this.#suspects) if (this.#judge(this.classify(text))) this.#suspects.delete(text)
+    for (const text of this.#suspects) if (this.#noteEffects(this.classify(text))) this.#suspects.delete(text)
   }
 
   /** Returns whether the catalog could tell. */
-  #judge({ isPending, leaves, statement }: Classified): boolean {
+  #noteEffects({ isPending, leaves, statement }: Classified): boolean {
     // The names of its own SET are known.
     if (statement.kind === 'session' && statement.sets.length > 0) return true
     if (isPending && statement.hasNames) return false

@@ -3,14 +3,14 @@ import { checkOptions, type Kinds } from '../../core/support/options.js'
 import { smallestCounterexample } from './counterexample.js'
 import { type Finding, Findings, type Tally } from './findings.js'
 import { History } from './history.js'
-import { Isolation, judgeDeclarations } from './isolation.js'
-import { judgeLatest } from './latest.js'
-import { judgeBounds, judgeLostWrites, judgePromises } from './promises.js'
+import { checkDeclarations, Isolation } from './isolation.js'
+import { checkLatest } from './latest.js'
+import { checkBounds, checkLostWrites, checkPromises } from './promises.js'
 import type { HistoryRecord } from './record.js'
 import type { HistoryReport, RuleReport, Violation } from './report.js'
 import { RULE_NAMES, type RuleName } from './rules.js'
-import { judgeSessionGuarantees } from './session-guarantees.js'
-import { judgeSnapshot } from './snapshots.js'
+import { checkSessionGuarantees } from './session-guarantees.js'
+import { checkSnapshot } from './snapshots.js'
 
 export interface CheckOptions {
   /** The rules to check. Default: all. */
@@ -57,7 +57,7 @@ function report(
   history: History,
   { rules = RULE_NAMES, maxViolationsPerRule = CHECK_DEFAULTS.maxViolationsPerRule }: CheckOptions,
 ): HistoryReport {
-  const findings = judge(history, new Findings(rules, maxViolationsPerRule))
+  const findings = checkRules(history, new Findings(rules, maxViolationsPerRule))
   const violationCount = RULE_NAMES.reduce((sum, rule) => sum + findings.tally(rule).violations, 0)
   return {
     ok: violationCount === 0,
@@ -69,20 +69,20 @@ function report(
   }
 }
 
-function judge(history: History, findings: Findings): Findings {
-  history.build(operation => judgeSessionGuarantees(operation, history, findings))
+function checkRules(history: History, findings: Findings): Findings {
+  history.build(operation => checkSessionGuarantees(operation, history, findings))
   const isolation = new Isolation(history)
   // One pass over the operations: with millions of them, loading one from memory takes longer than checking it.
   for (const operation of history.operations) {
-    judgePromises(operation, history, findings)
+    checkPromises(operation, history, findings)
     if (!operation.acknowledged) continue
-    judgeSnapshot(operation, history, findings)
-    isolation.judge(operation, findings)
-    judgeLostWrites(operation, history, findings)
+    checkSnapshot(operation, history, findings)
+    isolation.check(operation, findings)
+    checkLostWrites(operation, history, findings)
   }
-  judgeLatest(history, findings)
-  judgeDeclarations(history, findings)
-  judgeBounds(history, findings)
+  checkLatest(history, findings)
+  checkDeclarations(history, findings)
+  checkBounds(history, findings)
   return findings
 }
 
@@ -99,6 +99,6 @@ function violationOf(finding: Finding): Violation {
 function shows(records: readonly HistoryRecord[], { rule, key, records: [atFault] }: Finding): boolean {
   const history = new History()
   for (const record of records) history.add(record)
-  const { kept } = judge(history, new Findings([rule], Number.POSITIVE_INFINITY))
+  const { kept } = checkRules(history, new Findings([rule], Number.POSITIVE_INFINITY))
   return kept.some(other => other.records[0] === atFault && other.key === key)
 }

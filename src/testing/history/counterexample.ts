@@ -9,7 +9,7 @@ export type Shows = (records: readonly HistoryRecord[]) => boolean
 /** The search for a counterexample first tries this many records of the violation's `context`. It rarely needs more. */
 const SHORT = 32
 /** The limit of one search for a minimal counterexample: how many records it may check, in all attempts together. */
-const MAX_JUDGED = 10_000
+const MAX_CHECKED = 10_000
 
 /**
  * Finds a minimal set of records that still shows a violation.
@@ -30,7 +30,7 @@ export function smallestCounterexample({ records, context }: Finding, shows: Sho
 
 class Attempts {
   readonly #shows: Shows
-  #budget = MAX_JUDGED
+  #budget = MAX_CHECKED
 
   constructor(shows: Shows) {
     this.#shows = shows

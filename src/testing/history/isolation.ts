@@ -21,22 +21,22 @@ export class Isolation {
     this.#seenAt = firstSeen(history)
   }
 
-  judge(read: Operation, findings: Findings): void {
+  check(read: Operation, findings: Findings): void {
     for (const version of read.reads) {
-      if (version.value !== null) judgeValue(this.#history, read, version, findings)
-      if (read.fromOwnCache) judgeOwnCache(read, version, this.#seenAt, findings)
+      if (version.value !== null) checkValue(this.#history, read, version, findings)
+      if (read.fromOwnCache) checkOwnCache(read, version, this.#seenAt, findings)
     }
   }
 }
 
 /** Checks that no failed write has taken effect. Records of type `version` tell which values a key really had. */
-export function judgeDeclarations({ keys }: History, findings: Findings): void {
+export function checkDeclarations({ keys }: History, findings: Findings): void {
   for (const key of keys.values()) {
-    for (const version of key.versions()) if (version.declaration !== undefined) judgeDeclared(version, findings)
+    for (const version of key.versions()) if (version.declaration !== undefined) checkDeclared(version, findings)
   }
 }
 
-function judgeDeclared(version: Version, findings: Findings): void {
+function checkDeclared(version: Version, findings: Findings): void {
   const { writer, declaration, key, value } = version
   if (writer?.record.status !== 'failed' || declaration === undefined) return
   findings.violated('failed-writes-invisible', () => ({
@@ -48,7 +48,7 @@ function judgeDeclared(version: Version, findings: Findings): void {
   }))
 }
 
-function judgeValue(history: History, read: Operation, version: Version, findings: Findings): void {
+function checkValue(history: History, read: Operation, version: Version, findings: Findings): void {
   const { writer } = version
   if (writer === undefined && version.declaration === undefined) {
     const other = history.writtenTo(version.value!)
@@ -69,7 +69,7 @@ function judgeValue(history: History, read: Operation, version: Version, finding
   else violated('no-read-from-the-future', read, version, `which operation ${record.id} began to write later`, [record], findings)
 }
 
-function judgeOwnCache(read: Operation, version: Version, seenAt: Sights, findings: Findings): void {
+function checkOwnCache(read: Operation, version: Version, seenAt: Sights, findings: Findings): void {
   const wroteIt = version.writer?.session === read.session
   if (wroteIt || seenAt.get(read.session)!.get(version)! <= read.end) findings.holds('own-cache-isolated')
   else violated('own-cache-isolated', read, version, 'from its own cache, and had neither written nor read it', [], findings)

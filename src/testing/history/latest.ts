@@ -1,6 +1,6 @@
 import type { Findings } from './findings.js'
 import type { History } from './history.js'
-import { excuseOfWrites, judgeAgainst } from './session-guarantees.js'
+import { checkAgainst, excuseOfWrites } from './session-guarantees.js'
 import { Timeline } from './timeline.js'
 import type { Key, Operation } from './version.js'
 
@@ -9,14 +9,14 @@ import type { Key, Operation } from './version.js'
  * acknowledged before it began, to any session. It may lack a write that a failover lost: only that write's session is
  * told of a loss.
  */
-export function judgeLatest({ operations }: History, findings: Findings): void {
+export function checkLatest({ operations }: History, findings: Findings): void {
   for (const guarantee of ['latest', 'commit-wait']) {
     const reads = operations.filter(({ acknowledged, achieved }) => acknowledged && achieved === guarantee)
     if (reads.length === 0) continue
     const writers = operations.filter(({ acknowledged, writes }) => acknowledged && writes.length > 0)
     const written = timelinesOf(guarantee === 'latest' ? writers : writers.map(asSeenWithCommitWait))
     for (const read of reads) {
-      for (const shown of read.reads) judgeAgainst('latest', written.get(shown.of), shown, read, excuseOfWrites, findings)
+      for (const shown of read.reads) checkAgainst('latest', written.get(shown.of), shown, read, excuseOfWrites, findings)
     }
   }
 }

@@ -29,8 +29,8 @@ test('a correct store breaks no rule, even with failovers and lost answers, and 
     RUNS,
   )
   expect(reports).toBeGreaterThan(0)
-  const judged = RULE_NAMES.filter(rule => rule !== 'bounds-kept' && rule !== 'own-cache-isolated')
-  expect(judged.filter(rule => !checked.get(rule))).toEqual([])
+  const expectedRules = RULE_NAMES.filter(rule => rule !== 'bounds-kept' && rule !== 'own-cache-isolated')
+  expect(expectedRules.filter(rule => !checked.get(rule))).toEqual([])
 })
 
 const faults = RULE_NAMES.filter((rule): rule is Fault => rule !== 'bounds-kept')

@@ -15,12 +15,12 @@ const STRENGTH: Readonly<Record<AskedGuarantee, number>> = {
 }
 
 /** Checks that an answer gave the guarantee that the client asked for, and that it came before the deadline. */
-export function judgePromises(operation: Operation, history: History, findings: Findings): void {
-  if (operation.acknowledged && operation.reads.length > 0) judgeDowngrade(operation, findings)
-  if (operation.deadlineMs !== undefined) judgeDeadline(operation, operation.deadlineMs, history, findings)
+export function checkPromises(operation: Operation, history: History, findings: Findings): void {
+  if (operation.acknowledged && operation.reads.length > 0) checkDowngrade(operation, findings)
+  if (operation.deadlineMs !== undefined) checkDeadline(operation, operation.deadlineMs, history, findings)
 }
 
-function judgeDowngrade({ asked, achieved, record }: Operation, findings: Findings): void {
+function checkDowngrade({ asked, achieved, record }: Operation, findings: Findings): void {
   const rule = 'no-silent-downgrade'
   if (STRENGTH[achieved] >= STRENGTH[asked] || record.mayDegrade === true) findings.holds(rule)
   else {
@@ -33,7 +33,7 @@ function judgeDowngrade({ asked, achieved, record }: Operation, findings: Findin
   }
 }
 
-function judgeDeadline({ record }: Operation, deadlineMs: number, { latest, latestTime }: History, findings: Findings): void {
+function checkDeadline({ record }: Operation, deadlineMs: number, { latest, latestTime }: History, findings: Findings): void {
   const rule = 'deadlines-kept'
   const { id, start, end, session } = record
   // Without an answer, the deadline is missed only if the recorded history goes on beyond it.
@@ -49,7 +49,7 @@ function judgeDeadline({ record }: Operation, deadlineMs: number, { latest, late
   else findings.holds(rule)
 }
 
-export function judgeBounds({ gauges }: History, findings: Findings): void {
+export function checkBounds({ gauges }: History, findings: Findings): void {
   for (const gauge of gauges) {
     const { name, value, bound } = gauge
     if (value <= bound) findings.holds('bounds-kept')
@@ -75,7 +75,7 @@ function readAgain({ of }: Version, write: Operation, history: History): Operati
  * Checks that the session was told of each write that it lost. A write is lost if it was acknowledged, but did not lead to
  * the key's final value. A session that never reads the key again need not be told.
  */
-export function judgeLostWrites(write: Operation, history: History, findings: Findings): void {
+export function checkLostWrites(write: Operation, history: History, findings: Findings): void {
   for (const version of write.writes) {
     if (version.fate !== 'lost') continue
     const { lostWrites } = findings

@@ -538,7 +538,7 @@ describe('latest', () => {
   })
 })
 
-test('only the requested rules are judged', async () => {
+test('only the requested rules are checked', async () => {
   const script = new Script()
   script.write('ada', 'x', 'a1', null)
   script.read('ada', 'x', null)

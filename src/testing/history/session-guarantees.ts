@@ -11,20 +11,20 @@ import { byOperation, quote } from './words.js'
  * replaced, everything that the session wrote or read before. Call this for each acknowledged operation, when all
  * earlier operations of the session are in the session's log.
  */
-export function judgeSessionGuarantees(operation: Operation, history: History, findings: Findings): void {
+export function checkSessionGuarantees(operation: Operation, history: History, findings: Findings): void {
   const { achieved } = operation
   if (achieved !== 'eventual') {
     for (const shown of operation.reads) {
       const log = history.logOf(operation, shown.of)
       if (log === undefined) continue
-      judgeAgainst('read-your-writes', log.written, shown, operation, excuseOfReads, findings)
-      if (operation.isMonotonic) judgeAgainst('monotonic-reads', log.seenMonotonic, shown, operation, excuseOfReads, findings)
+      checkAgainst('read-your-writes', log.written, shown, operation, excuseOfReads, findings)
+      if (operation.isMonotonic) checkAgainst('monotonic-reads', log.seenMonotonic, shown, operation, excuseOfReads, findings)
     }
   }
   for (const version of operation.writes) {
     const log = history.logOf(operation, version.of)
-    judgeAgainst('monotonic-writes', log?.written, version, operation, excuseOfWrites, findings)
-    judgeAgainst('writes-follow-reads', log?.seen, version, operation, excuseOfWrites, findings)
+    checkAgainst('monotonic-writes', log?.written, version, operation, excuseOfWrites, findings)
+    checkAgainst('writes-follow-reads', log?.seen, version, operation, excuseOfWrites, findings)
   }
 }
 
@@ -43,7 +43,7 @@ export const excuseOfWrites: Excuse = ({ version: { fate, of } }) => {
 }
 
 /** Checks one rule: `shown`, which the operation read or wrote, must include the earlier versions in `before`. */
-export function judgeAgainst(
+export function checkAgainst(
   rule: RuleName,
   before: Timeline | undefined,
   shown: Version,

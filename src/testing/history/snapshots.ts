@@ -20,12 +20,12 @@ const MAX_CHECKED = 32
  *
  * A key is checked only if the recorded history has a write that led to another key's value in the snapshot.
  */
-export function judgeSnapshot(read: Operation, history: History, findings: Findings): void {
+export function checkSnapshot(read: Operation, history: History, findings: Findings): void {
   if (read.reads.length < 2) return
   // If the operation read a key twice, the later read counts.
   const versions = [...new Map(read.reads.map(version => [version.of, version])).values()]
   versions.sort((a, b) => b.newestStart - a.newestStart)
-  for (const shown of versions) judgeShown({ read, shown, versions }, history, findings)
+  for (const shown of versions) checkShown({ read, shown, versions }, history, findings)
 }
 
 /** One value that a read returned, together with everything else that the same read returned. */
@@ -36,19 +36,19 @@ interface Shown {
   readonly versions: readonly Version[]
 }
 
-function judgeShown(about: Shown, history: History, findings: Findings): void {
+function checkShown(about: Shown, history: History, findings: Findings): void {
   const { shown, versions } = about
   const written = versions.some(version => version !== shown && version.newestStart !== Number.NEGATIVE_INFINITY)
   if (!written) return
   const effects = mayShowMore(about)
-  judge('monotonic-writes', about, effects, findings, writer =>
+  checkEffects('monotonic-writes', about, effects, findings, writer =>
     history.logOf(writer, shown.of)?.written?.missing(shown, writer, excuseOfWrites),
   )
-  judge('writes-follow-reads', about, effects, findings, writer =>
+  checkEffects('writes-follow-reads', about, effects, findings, writer =>
     history.logOf(writer, shown.of)?.seen?.missing(shown, writer, excuseOfWrites),
   )
   if (versions.some(version => version !== shown && version.together)) {
-    judge('atomic-visibility', about, effects, findings, writer => missingOfTogether(shown, writer))
+    checkEffects('atomic-visibility', about, effects, findings, writer => missingOfTogether(shown, writer))
   }
 }
 
@@ -94,7 +94,7 @@ interface Lack {
   readonly operation: Operation
 }
 
-function judge(rule: RuleName, about: Shown, { checked, more }: Effects, findings: Findings, lacks: Lacks): void {
+function checkEffects(rule: RuleName, about: Shown, { checked, more }: Effects, findings: Findings, lacks: Lacks): void {
   let undecided = more
   for (const effect of checked) {
     const lack = lacks(effect.writer!)

@@ -155,10 +155,10 @@ describe('after two promotions in a row', () => {
   }
   for (const [name, router] of Object.entries(routers)) {
     test(`${name}: tokens of all preserved histories keep their fences`, async () => {
-      const judge = await router()
+      const observer = await router()
       using lost = collect('tidemark:possibly-lost')
       for (const tokens of [[first.token()], [second.token()], [first.token(), second.token()]]) {
-        const session = judge.session(tokens)
+        const session = observer.session(tokens)
         await servedBy(session, 'replica-3', ['a', 'b'])
         expect(timelineOf(session)).toEqual(['3'])
       }
@@ -167,9 +167,9 @@ describe('after two promotions in a row', () => {
       const [left] = parseTimelineHistory(
         (await cluster.query<{ text: string }>('replica-2', `SELECT pg_read_file('pg_wal/00000003.history') AS text`))[0]!.text,
       )
-      await read(judge.session(tokenAt(`${system}/1`, left!.includedUpTo)))
+      await read(observer.session(tokenAt(`${system}/1`, left!.includedUpTo)))
       expect(lost.messages).toEqual([])
-      const beyond = judge.session(tokenAt(`${system}/1`, left!.includedUpTo + 1n))
+      const beyond = observer.session(tokenAt(`${system}/1`, left!.includedUpTo + 1n))
       await read(beyond)
       expect(beyond.lastOutcome).toMatchObject({ node: 'replica-2', possiblyLost: true, guarantee: 'eventual' })
       expect(lost.messages).toMatchObject([{ verdict: 'possibly-lost', lineage: `${system}/3` }])

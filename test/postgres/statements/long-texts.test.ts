@@ -119,7 +119,7 @@ test.each(['library', 'proxy'])('%s: reads that the parser rejects are counted, 
   expect([db.stats().reads.onPrimary['not-understood'], lines.length]).toEqual([2, 1])
 })
 
-test('a snapshot leaves it to its replica to judge a text that the parser rejects', async () => {
+test('a snapshot leaves it to its replica to accept or refuse a text that the parser rejects', async () => {
   const client = await afterFirstRead('REPEATABLE READ', await newerServers())
   expect((await client.query(`${WHERE} ${NEW_WORDS}`)).rows).toEqual(rowsOf('replica-1'))
   await expect(client.query(`${WHERE} ${NEW_WORDS}; COMMIT`)).rejects.toThrow(/cannot leave its replica.*does not parse/)

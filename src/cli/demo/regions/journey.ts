@@ -54,7 +54,7 @@ async function travelUnder(url: string, { rounds, signal, onProgress }: OnceOpti
 }
 
 /** Judges a run by its counts. `proved`: authors missed own writes on the nearest replica, and missed none with Tidemark. */
-export function judgeJourneys(scores: readonly Score<PolicyName>[]): Verdict {
+export function evaluateJourneys(scores: readonly Score<PolicyName>[]): Verdict {
   const [nearest, , tidemark] = scores as [Score, Score, Score]
   if (tidemark.violations > 0) {
     const text = `Tidemark: ${tidemark.violations} reads missed the author’s own write. That must never happen.`

@@ -5,7 +5,7 @@ import type { Paint } from '../../terminal.js'
 import type { Demo, OnceOptions, Report, StartOptions } from '../demo.js'
 import { missed, times } from '../replicas-demo.js'
 import type { Score } from '../scoreboard.js'
-import { judgeJourneys, runJourneys } from './journey.js'
+import { evaluateJourneys, runJourneys } from './journey.js'
 import { PLACES, REGIONS, ROUND_TRIPS } from './places.js'
 import { RegionsBackend } from './regions-backend.js'
 import { RegionsServer } from './regions-server.js'
@@ -48,7 +48,7 @@ export class RegionsDemo implements Demo {
     return {
       json: { regions: REGIONS, policies: scores.map(report) },
       table: paint => [this.about, '', ...scoreTable(scores, paint)],
-      verdict: judgeJourneys(scores),
+      verdict: evaluateJourneys(scores),
     }
   }
 

@@ -52,8 +52,8 @@ export function analyse(text: string, lacking: ReadonlySet<string>): Statement {
   if (accepted.length === 0) return unknownStatement('it holds no complete statement')
   const asName = (token: Token, at: number, all: readonly Token[]) =>
     all[at + 1] === '(' && lacking.has(token) ? `\`${token}` : token
-  const judged = (tokens: readonly Token[]) => analyseOne(tokens.map(asName))
-  const statement = accepted.map(({ statements }) => statements.map(judged).reduce(inSequence)).reduce(eitherOf)
+  const analyseTokens = (tokens: readonly Token[]) => analyseOne(tokens.map(asName))
+  const statement = accepted.map(({ statements }) => statements.map(analyseTokens).reduce(inSequence)).reduce(eitherOf)
   const hints = accepted.map(({ comments }) => hintIn(text, comments))
   const words = wordsOf(accepted.map(({ statements }) => statements))
   const isHarmless = (statement.kind === 'session' || statement.kind === 'read') && !statement.mayWrite

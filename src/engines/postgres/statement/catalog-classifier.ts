@@ -17,7 +17,7 @@ import {
 } from './index.js'
 import { ANY_USE, type SessionUse } from './session-use.js'
 import type { Statement } from './statement.js'
-import type { Judgement } from './statement-cache.js'
+import type { Classification } from './statement-cache.js'
 
 /** The shortest time between two warnings that a statement has crashed the SQL parser. An attacker may cause many. */
 const WARN_AGAIN_MS = 60_000
@@ -61,7 +61,7 @@ export class CatalogClassifier {
   readonly #options: CatalogClassifierOptions
   readonly #watch: CatalogWatch
   /** Verdicts that hold for every search path and all settings. A migration ends them, since it brings new judgements. */
-  readonly #kept = new WeakMap<Judgement, Classified>()
+  readonly #kept = new WeakMap<Classification, Classified>()
   #warnedOfCrashAt = Number.NEGATIVE_INFINITY
   #hasLoggedLongCode = false
   /** What the parser found out about each recent SQL text. `undefined` until the parser has been loaded. */
@@ -84,7 +84,7 @@ export class CatalogClassifier {
     const expected = path === undefined ? catalog.path : path
     if (expected === null && statement.hasBackslash && statement.kind !== 'unknown') return AMBIGUOUS
 
-    const anywhere = known.judgedBy(catalog)
+    const anywhere = known.classifyWith(catalog)
     // A migration may have given any table a policy or a trigger, and any function another body.
     const isCertain = !statement.hasNames || this.#watch.isCertain()
     if (!isCertain && (anywhere.reachesCode || statement.kind === 'write')) return pending(known)
@@ -95,11 +95,11 @@ export class CatalogClassifier {
     if (kept !== undefined && kept.scopes === scopes && !anywhere.isRefused) return kept
 
     if (statement.hint !== undefined) return hinted(statement, anywhere, isCertain, scopes)
-    return this.#judge(known, catalog, expected, isCertain, scopes)
+    return this.#classifyByCatalog(known, catalog, expected, isCertain, scopes)
   }
 
   /** The verdict on a statement without a hint. `path` is `null` if the connection's search path is not known. */
-  #judge(
+  #classifyByCatalog(
     known: ClassifiedStatement,
     catalog: Catalog,
     path: SearchPath,
@@ -107,7 +107,7 @@ export class CatalogClassifier {
     scopes: Classified['scopes'],
   ): Classified {
     const { statement } = known
-    const anywhere = known.judgedBy(catalog)
+    const anywhere = known.classifyWith(catalog)
     const reachesCode = mayReachCode(statement, anywhere, isCertain)
     const { onlyReads } = anywhere
     const use = sessionUseOf(anywhere, reachesCode)
@@ -116,21 +116,21 @@ export class CatalogClassifier {
     // function the statement calls.
     const isRefused = statement.kind === 'read' && !anywhere.verdict.allowed
     const isDoubtful = path !== null && (anywhere.state === 'any' || isRefused)
-    const { verdict, state } = isDoubtful ? known.judgedBy(catalog.onPath(path)) : anywhere
+    const { verdict, state } = isDoubtful ? known.classifyWith(catalog.onPath(path)) : anywhere
     if (isRefused && verdict.reason?.endsWith(UNREAD)) this.#logLongCode(verdict.reason)
 
     const standby = verdict.allowed && !anywhere.isRefused
     const dependsOnPath = isDoubtful || statement.hasBackslash
     const onPath = dependsOnPath ? path : undefined
-    const judged = { statement, standby, reason: verdict.reason, onlyReads, reachesCode, state, scopes, path: onPath, ...use }
+    const classified = { statement, standby, reason: verdict.reason, onlyReads, reachesCode, state, scopes, path: onPath, ...use }
 
     const { readsSettings } = anywhere.use
     const settings = standby && readsSettings.length > 0 ? this.#options.settings : undefined
     const holdsEverywhere = isCertain && path !== null && !dependsOnPath && !settings
-    if (holdsEverywhere) this.#kept.set(anywhere, judged)
+    if (holdsEverywhere) this.#kept.set(anywhere, classified)
 
     const obstacle = settings?.obstacleTo(readsSettings)
-    return obstacle === undefined ? judged : { ...judged, standby: false, ...obstacle }
+    return obstacle === undefined ? classified : { ...classified, standby: false, ...obstacle }
   }
 
   /**
@@ -151,18 +151,18 @@ export class CatalogClassifier {
     if (known === undefined || !known.statement.hasNames) return undefined
     const isCovered = known.isCoveredBy(this.#watch.catalog)
     if (isCovered && this.#watch.isCertain()) return this.#compared(known, forAll)
-    if (!isCovered && !known.judgedBy(emptyCatalog).reachesCode) return undefined
+    if (!isCovered && !known.classifyWith(emptyCatalog).reachesCode) return undefined
     if (forAll(known)) {
       const learnt = this.#learn(known).then(() => this.#compared(known, forAll))
       return keepAliveFor(this.#options.clock, learnt)
     }
     if (known.statement.kind !== 'read') return undefined
-    const judged = isCovered ? known.judgedBy(this.#watch.catalog) : undefined
+    const classification = isCovered ? known.classifyWith(this.#watch.catalog) : undefined
     if (isCovered) this.#watch.needed()
     const ownMs = limitMs()
-    const waitMs = ownMs || (judged?.reachesCode && judged.verdict.allowed ? CHECK_WAIT_MS : 0)
+    const waitMs = ownMs || (classification?.reachesCode && classification.verdict.allowed ? CHECK_WAIT_MS : 0)
     if (waitMs === 0) return undefined
-    const waited = this.#waitBriefly(known, waitMs, ownMs > 0 && judged?.reachesCode !== false)
+    const waited = this.#waitBriefly(known, waitMs, ownMs > 0 && classification?.reachesCode !== false)
     // The primary may have fallen silent.
     return keepAliveFor(this.#options.clock, waited).then(() => (forAll(known) ? this.ready(text, forAll) : undefined))
   }
@@ -184,12 +184,12 @@ export class CatalogClassifier {
     const known = text === undefined ? undefined : this.#parsed(text)
     const { catalog } = this.#watch
     if (known === undefined || !known.statement.hasNames) return false
-    return known.isCoveredBy(catalog) ? known.judgedBy(catalog).isRemote : known.statement.functions.length > 0
+    return known.isCoveredBy(catalog) ? known.classifyWith(catalog).isRemote : known.statement.functions.length > 0
   }
 
   rememberPrimary(text: string): void {
     const known = this.#parsed(text)
-    if (known?.isCoveredBy(this.#watch.catalog)) known.judgedBy(this.#watch.catalog).refuse()
+    if (known?.isCoveredBy(this.#watch.catalog)) known.classifyWith(this.#watch.catalog).refuse()
   }
 
   /** To be called after DDL. */
@@ -209,7 +209,7 @@ export class CatalogClassifier {
   #withoutCatalog(known: ClassifiedStatement): Classified {
     const { statement } = known
     this.#watch.want(NameList.of(statement))
-    const { verdict, onlyReads, state, reachesCode } = known.judgedBy(emptyCatalog)
+    const { verdict, onlyReads, state, reachesCode } = known.classifyWith(emptyCatalog)
     if (statement.hasBackslash) return AMBIGUOUS
     return reachesCode
       ? pending(known)
@@ -229,7 +229,7 @@ export class CatalogClassifier {
     const { catalog } = this.#watch
     const { settings, clock } = this.#options
     if (settings === undefined || known.statement.kind !== 'read' || !known.isCoveredBy(catalog)) return undefined
-    const { use, onlyReads } = known.judgedBy(catalog)
+    const { use, onlyReads } = known.classifyWith(catalog)
     const names = use.readsSettings
     if (names === 'any' || names.length === 0 || !onlyReads || !forAll(known)) return undefined
     const loading = settings.ready(names)?.then(() => {})
@@ -258,7 +258,7 @@ export class CatalogClassifier {
 }
 
 /** The verdict on a statement with a hint, which depends on neither the search path nor the settings. */
-function hinted(statement: Statement, anywhere: Judgement, isCertain: boolean, scopes: Classified['scopes']): Classified {
+function hinted(statement: Statement, anywhere: Classification, isCertain: boolean, scopes: Classified['scopes']): Classified {
   const { verdict, onlyReads, state } = anywhere
   const { allowed: standby, reason } = verdict
   const reachesCode = mayReachCode(statement, anywhere, isCertain)
@@ -267,12 +267,12 @@ function hinted(statement: Statement, anywhere: Judgement, isCertain: boolean, s
 }
 
 /** While the catalog is not certain, any table may have got a policy. */
-function mayReachCode({ relations }: Statement, anywhere: Judgement, isCertain: boolean): boolean {
+function mayReachCode({ relations }: Statement, anywhere: Classification, isCertain: boolean): boolean {
   return anywhere.reachesCode || (!isCertain && relations.length > 0)
 }
 
 /** Code that only a migration can have added may do anything with the session. */
-function sessionUseOf(anywhere: Judgement, reachesCode: boolean): SessionUse & Pick<Classified, 'wasPlain'> {
+function sessionUseOf(anywhere: Classification, reachesCode: boolean): SessionUse & Pick<Classified, 'wasPlain'> {
   return reachesCode === anywhere.reachesCode ? anywhere.use : { ...ANY_USE, wasPlain: true }
 }
 

@@ -41,8 +41,9 @@ afterAll(async () => {
   await cluster?.close()
 })
 
-const judged = async (text: string, on = client) => new ClassifiedStatement(analyse(text)).judgedBy(await catalogFor(on, text))
-const useOf = async (text: string) => (await judged(text)).use
+const classify = async (text: string, on = client) =>
+  new ClassifiedStatement(analyse(text)).classifyWith(await catalogFor(on, text))
+const useOf = async (text: string) => (await classify(text)).use
 
 async function withSchema<T>(schema: string, work: () => Promise<T>): Promise<T> {
   try {
@@ -83,7 +84,7 @@ test('an extension in C reads its own settings, also if no session has loaded it
   try {
     expect((await reader.query("select from pg_settings where name like 'pg_trgm.%'")).rowCount).toBe(0)
     for (const text of ["select * from plain where name::text % 'pos'", "select alike('a')"]) {
-      const { use, verdict } = await judged(text, reader)
+      const { use, verdict } = await classify(text, reader)
       expect(use).toMatchObject({ readsSettings: expect.arrayContaining(['pg_trgm.similarity_threshold']), leaves: 'nothing' })
       expect(use.readsSettings).not.toContain('plpgsql.variable_conflict')
       expect(verdict.allowed).toBe(true)
@@ -100,7 +101,7 @@ test('a library that cannot be loaded may read any setting', async () => {
 })
 
 test('a policy with an unlabelled helper leaves nothing, and still keeps its table from standbys', async () => {
-  const { use, verdict } = await judged('table notes')
+  const { use, verdict } = await classify('table notes')
   expect([use.leaves, verdict.allowed]).toEqual(['nothing', false])
 })
 

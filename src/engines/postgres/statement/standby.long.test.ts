@@ -36,7 +36,7 @@ afterAll(async () => {
 
 const catalogOf = async (client: pg.Client) => buildCatalog(await readCatalog(client))
 
-const verdict = (text: string) => cache.get(text).judgedBy(catalog).verdict
+const verdict = (text: string) => cache.get(text).classifyWith(catalog).verdict
 
 /** The code of the standby's error, or another answer. */
 async function standbyAnswer(text: string): Promise<string> {
@@ -103,14 +103,14 @@ describe('a catalog', () => {
   test('with only the names of one text gives the verdict of the whole catalog', async () => {
     const own = new StatementCache()
     for (const text of [...ALLOWED, ...REFUSED.map(([refused]) => refused)]) {
-      expect(own.get(text).judgedBy(await catalogFor(primary, text)).verdict.allowed, text).toBe(verdict(text).allowed)
+      expect(own.get(text).classifyWith(await catalogFor(primary, text)).verdict.allowed, text).toBe(verdict(text).allowed)
     }
   }, 120_000)
 
   test('can be read from either node, with the same verdicts', async () => {
     const other = await catalogOf(primary)
     for (const text of [...ALLOWED, ...REFUSED.map(([refused]) => refused)]) {
-      expect(cache.get(text).judgedBy(other).verdict, text).toEqual(verdict(text))
+      expect(cache.get(text).classifyWith(other).verdict, text).toEqual(verdict(text))
     }
   })
 
@@ -118,7 +118,7 @@ describe('a catalog', () => {
     await primary.query('create role nobody login')
     await primary.query('set session authorization nobody')
     const other = await catalogOf(primary).finally(() => primary.query('reset session authorization'))
-    for (const [text] of REFUSED) expect(cache.get(text).judgedBy(other).verdict, text).toEqual(verdict(text))
+    for (const [text] of REFUSED) expect(cache.get(text).classifyWith(other).verdict, text).toEqual(verdict(text))
   })
 
   test('reports an unknown name, and a newer snapshot may know it', async () => {
@@ -132,7 +132,7 @@ describe('a catalog', () => {
     await cluster.caughtUp()
     const newer = await catalogOf(standby)
     for (const text of texts) {
-      expect(cache.get(text).judgedBy(newer).verdict, text).toMatchObject({ allowed: true, unknown: false })
+      expect(cache.get(text).classifyWith(newer).verdict, text).toMatchObject({ allowed: true, unknown: false })
       expect(await standbyAnswer(text), text).toBe('succeeded')
     }
   })
@@ -140,9 +140,9 @@ describe('a catalog', () => {
   test('follows a change of label', async () => {
     const text = 'select app.relabelled()'
     await primary.query("create function app.relabelled() returns int stable language sql as 'select 1'")
-    expect(cache.get(text).judgedBy(await catalogOf(primary)).verdict.allowed).toBe(true)
+    expect(cache.get(text).classifyWith(await catalogOf(primary)).verdict.allowed).toBe(true)
     await primary.query('alter function app.relabelled() volatile')
-    expect(cache.get(text).judgedBy(await catalogOf(primary)).verdict.reason).toBe('function app.relabelled is volatile')
+    expect(cache.get(text).classifyWith(await catalogOf(primary)).verdict.reason).toBe('function app.relabelled is volatile')
   })
 
   test('refuses everything while a volatile function may be called by an implicit cast', async () => {
@@ -151,7 +151,7 @@ describe('a catalog', () => {
       create function app.silently(app.mood) returns int volatile language sql as 'select 1';
       create cast (app.mood as int) with function app.silently(app.mood) as implicit`)
     const other = await catalogOf(primary).finally(() => primary.query('rollback'))
-    expect(cache.get('select 1').judgedBy(other).verdict).toMatchObject({
+    expect(cache.get('select 1').classifyWith(other).verdict).toMatchObject({
       allowed: false,
       reason: expect.stringMatching(/silently.*implicit casts/),
     })

@@ -20,21 +20,21 @@ test('analyses each text once', () => {
 
 test('keeps the verdict until the catalog is replaced', () => {
   const classified = new StatementCache().get('select app.f()')
-  expect(classified.judgedBy(emptyCatalog).verdict).toMatchObject({ allowed: false, unknown: true })
-  const verdict = classified.judgedBy(stable).verdict
+  expect(classified.classifyWith(emptyCatalog).verdict).toMatchObject({ allowed: false, unknown: true })
+  const verdict = classified.classifyWith(stable).verdict
   expect(verdict.allowed).toBe(true)
-  expect(classified.judgedBy(stable).verdict).toBe(verdict)
-  expect(classified.judgedBy(volatile).verdict).toMatchObject({ allowed: false, reason: 'function app.f is volatile' })
-  expect(classified.judgedBy(stable).verdict.allowed).toBe(true)
+  expect(classified.classifyWith(stable).verdict).toBe(verdict)
+  expect(classified.classifyWith(volatile).verdict).toMatchObject({ allowed: false, reason: 'function app.f is volatile' })
+  expect(classified.classifyWith(stable).verdict.allowed).toBe(true)
 })
 
 test('remembers that a standby has refused a text, until the catalog is replaced', () => {
   const text = '/* tidemark: replica */ select app.f()'
   const classified = new StatementCache().get(text)
-  expect(classified.judgedBy(stable)).toMatchObject({ verdict: { allowed: true }, onlyReads: true })
-  classified.judgedBy(stable).refuse()
-  expect(classified.judgedBy(stable)).toMatchObject({ verdict: { allowed: false }, onlyReads: false, isRefused: true })
-  const newer = classified.judgedBy(buildCatalog([row]))
+  expect(classified.classifyWith(stable)).toMatchObject({ verdict: { allowed: true }, onlyReads: true })
+  classified.classifyWith(stable).refuse()
+  expect(classified.classifyWith(stable)).toMatchObject({ verdict: { allowed: false }, onlyReads: false, isRefused: true })
+  const newer = classified.classifyWith(buildCatalog([row]))
   expect(newer).toMatchObject({ verdict: { allowed: true }, onlyReads: true, isRefused: false })
 })
 
@@ -64,9 +64,9 @@ test('does not parse a text that is too long', () => {
   expect(cache.get(`select ${'1'.repeat(13)}`).statement.kind).toBe('read')
   const long = cache.get(`select ${'a'.repeat(14)}`)
   expect(long.statement).toMatchObject({ kind: 'read', isSkimmed: true, leavesState: true })
-  expect(long.judgedBy(stable)).toMatchObject({ onlyReads: false, state: 'any', scopes: undefined })
-  expect(long.judgedBy(stable).verdict).toEqual({ allowed: false, reason: 'it is longer than 20 characters', unknown: false })
-  expect(cache.get(`select ${'b'.repeat(14)}`).judgedBy(stable).verdict.reason).toBe('it is longer than 20 characters')
+  expect(long.classifyWith(stable)).toMatchObject({ onlyReads: false, state: 'any', scopes: undefined })
+  expect(long.classifyWith(stable).verdict).toEqual({ allowed: false, reason: 'it is longer than 20 characters', unknown: false })
+  expect(cache.get(`select ${'b'.repeat(14)}`).classifyWith(stable).verdict.reason).toBe('it is longer than 20 characters')
   expect(cache.size).toBe(1)
 })
 

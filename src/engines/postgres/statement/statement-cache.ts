@@ -17,7 +17,7 @@ import { onlyReads, refusal, type StandbyVerdict, standbyVerdict, writesElsewher
  * The facts about one SQL text that depend on PostgreSQL's catalog, such as whether it may run on a standby. Each
  * fact is computed when it is first needed.
  */
-export class Judgement {
+export class Classification {
   readonly catalog: Catalog
   readonly #statement: Statement
   #verdict: StandbyVerdict | undefined
@@ -93,8 +93,8 @@ const REFUSED = refusal('a standby refused it before')
  */
 export class ClassifiedStatement {
   readonly statement: Statement
-  #anywhere: Judgement | undefined
-  #onPath: Judgement | undefined
+  #anywhere: Classification | undefined
+  #onPath: Classification | undefined
   #coveredBy: Catalog | undefined
 
   constructor(statement: Statement) {
@@ -111,13 +111,13 @@ export class ClassifiedStatement {
    * Returns the facts about the text that depend on `catalog`. Remembers them for two catalogs: the latest one for
    * any search path, and the latest one for a single search path.
    */
-  judgedBy(catalog: Catalog): Judgement {
+  classifyWith(catalog: Catalog): Classification {
     const known = catalog.isOnPath ? this.#onPath : this.#anywhere
     if (known?.catalog === catalog) return known
-    const judgement = new Judgement(this.statement, catalog)
-    if (catalog.isOnPath) this.#onPath = judgement
-    else this.#anywhere = judgement
-    return judgement
+    const classification = new Classification(this.statement, catalog)
+    if (catalog.isOnPath) this.#onPath = classification
+    else this.#anywhere = classification
+    return classification
   }
 }
 

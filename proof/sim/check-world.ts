@@ -2,15 +2,15 @@
 import { checkHistory } from '../../src/testing/history/check-history.js'
 import type { HistoryRecord } from '../../src/testing/history/record.js'
 import { isExcused, withoutSilentLosses } from './excuses.js'
-import { judgeErrors } from './held-writes.js'
-import { judgeDiverged, judgeOperations, judgeOwnCaches, judgeServers } from './own-rules.js'
-import { judgePages } from './pages.js'
+import { checkErrors } from './held-writes.js'
+import { checkDiverged, checkOperations, checkOwnCaches, checkServers } from './own-rules.js'
+import { checkPages } from './pages.js'
 import { type Noted, recordOf } from './recorder.js'
 import type { SimWorld } from './sim-world.js'
 import { Truth } from './truth.js'
 
 /** Judges the world. Returns the history that the checker got. */
-export async function judgeWorld(world: SimWorld): Promise<readonly HistoryRecord[]> {
+export async function checkWorld(world: SimWorld): Promise<readonly HistoryRecord[]> {
   const { cluster, losses, plan, recorder, excuse, tally, violations } = world
   if (cluster.primary !== undefined) world.endTerm(cluster.primary)
   const final = cluster.finalValues()
@@ -26,11 +26,11 @@ export async function judgeWorld(world: SimWorld): Promise<readonly HistoryRecor
   const facts = { operations, truth, excuse }
   if (plan.commitWait !== undefined) countCommitWait(world, operations)
   else if (plan.latest !== undefined) countLatest(world, operations)
-  if (plan.commitWait !== undefined) judgeErrors(facts, violations)
-  judgePages(facts, violations)
-  judgeOperations(facts, plan.quorums, violations)
-  world.fills.judge(facts, violations)
-  judgeOwnCaches(operations, violations)
+  if (plan.commitWait !== undefined) checkErrors(facts, violations)
+  checkPages(facts, violations)
+  checkOperations(facts, plan.quorums, violations)
+  world.fills.check(facts, violations)
+  checkOwnCaches(operations, violations)
   const records: readonly HistoryRecord[] = [
     ...operations.map(noted => recordOf(noted, world.joinsDevices)),
     ...truth.versions,
@@ -47,8 +47,8 @@ export async function judgeWorld(world: SimWorld): Promise<readonly HistoryRecor
     violations.add(rule, message, ids)
   }
   // After the checker: if both find a violation, the checker's rules explain it better.
-  judgeServers(facts, violations)
-  if (plan.numbered !== undefined) judgeDiverged(facts, violations)
+  checkServers(facts, violations)
+  if (plan.numbered !== undefined) checkDiverged(facts, violations)
   return records
 }
 

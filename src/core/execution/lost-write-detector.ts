@@ -49,7 +49,7 @@ export type HistoryReader = (node: Node, epoch: number) => Promise<readonly Olde
 /** The shortest time between two attempts to read a server's record of failovers. Milliseconds. */
 const RETRY_MS = 1_000
 
-export class Judge {
+export class LostWriteDetector {
   readonly #cluster: Cluster
   readonly #monitor: Monitor
   readonly #read: HistoryReader

@@ -20,7 +20,7 @@ export function catchUncaught(): () => void {
 }
 
 /** Runs a case on its target. Returns what went wrong, if anything. Never rejects. */
-export async function judge<Case>(target: Target<Case>, input: Case): Promise<Finding | undefined> {
+export async function runCase<Case>(target: Target<Case>, input: Case): Promise<Finding | undefined> {
   uncaught.length = 0
   let leastMs = Number.POSITIVE_INFINITY
   for (let timing = 0; timing < TIMINGS; timing++) {
