@@ -32,7 +32,7 @@ export class ServerError extends Error {
 type Entry = readonly [key: string, value: string]
 
 const REPLICATION_MS = 1
-let lives = 0
+let starts = 0
 
 export class MemoryServer {
   readonly system: string
@@ -45,7 +45,7 @@ export class MemoryServer {
   frozen = false
   knowsEpoch = true
   readonly connections = new Set<MemoryConnection>()
-  #startedAs = `life ${++lives}`
+  #startedAs = `life ${++starts}`
   #log: Entry[] = []
   readonly #timer: NodeJS.Timeout
 
@@ -83,7 +83,7 @@ export class MemoryServer {
 
   restart(log: readonly Entry[] = this.#log): void {
     this.disconnect()
-    this.#startedAs = `life ${++lives}`
+    this.#startedAs = `life ${++starts}`
     this.#log = [...log]
   }
 

@@ -16,7 +16,7 @@ export const UNHEALTHY_REPLICA_MUTANTS: readonly SourceMutant[] = [
       'request-returns-to-stuck',
       "this.#depart(walk, replica, 'replica-stuck', DECISION_MS)",
       'void 0',
-      simulated('a request that lives on returns only after a replica has recovered'),
+      simulated('a request that stays open returns only after a replica has recovered'),
     ],
     [
       'request-returns-to-overloaded',

@@ -55,7 +55,7 @@ export interface ActionContext {
   readonly byTable: boolean
   /** Called immediately after a write was acknowledged. */
   readonly written: () => void
-  readonly lives: () => ReadonlyMap<string, string>
+  readonly incarnations: () => ReadonlyMap<string, string>
   /** The values that a server shows now, and the server's current life. `undefined` for the balanced address. */
   readonly look: (node: string) => ServerLook | undefined
   /** Called after the key's invalidation, which follows an acknowledged write. */
@@ -63,7 +63,7 @@ export interface ActionContext {
 }
 
 export interface ServerLook {
-  readonly life: string
+  readonly incarnation: string
   readonly values: ReadonlyMap<string, string>
 }
 
@@ -106,7 +106,7 @@ async function read(plan: ActionPlan, noted: Noted, context: ActionContext, sign
   const { session } = context
   const [key] = plan.keys
   const ladder = plan.ladder === undefined ? undefined : ladderOf(plan.ladder)
-  const lives = context.lives()
+  const incarnations = context.incarnations()
   const isLatest = plan.latest === true || isTokenless(session.guarantee)
   const isNarrow = plan.scoped || (isLatest && context.byTable)
   // Without the primary's answer, a `latest` read has no position either, so no pin.
@@ -144,7 +144,7 @@ async function read(plan: ActionPlan, noted: Noted, context: ActionContext, sign
   if (letGo && after !== undefined && after.who === before?.who) noted.unpinnedBehind = after.lacking
   const served = outcome && !isNarrow ? context.look(outcome.node) : undefined
   // Within one life, a server's positions only grow. So a write that it lacks now was also missing when it served the read.
-  if (served !== undefined && lives.get(outcome!.node) === served.life) noted.served = served.values
+  if (served !== undefined && incarnations.get(outcome!.node) === served.incarnation) noted.served = served.values
 }
 
 const outcomes = new WeakSet<object>()

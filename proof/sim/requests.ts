@@ -82,7 +82,7 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
     simulation,
     tally,
     invalidated,
-    lives: world.lives,
+    incarnations: world.incarnations,
     look: world.look,
     replicas: (needed: Position) => router.replicas(running, needed),
     pinOverflows: running.pinOverflows,
@@ -178,7 +178,8 @@ function watchNewest(brought: Position, router: RouterProcess, running: Running,
   return writes => {
     const now = world.newest
     // Meanwhile, a stray may have taken over and gone again while the primary was silent.
-    const isSame = now?.lineage === newest.lineage && now.life === newest.life && now.latestTimeline === newest.latestTimeline
+    const isSame =
+      now?.lineage === newest.lineage && now.incarnation === newest.incarnation && now.latestTimeline === newest.latestTimeline
     if (!isSame) return false
     // After a restart of the router, the old process need not know what the new one knows.
     if (router.running !== running) return false

@@ -72,7 +72,7 @@ export class ReusedNumbers {
       const { lineage, primary, nodes } = cluster
       if (lineage !== undefined && primary !== undefined && !witness.lineages.has(lineage)) {
         const before = [...answers].filter(([, { at }]) => at <= primary.observedAt)
-        witness.lineages.set(lineage, new Map(before.map(([life, { executed }]) => [life, executed])))
+        witness.lineages.set(lineage, new Map(before.map(([incarnation, { executed }]) => [incarnation, executed])))
       }
       for (const { incarnation, executed } of nodes) {
         if (executed && answers.get(incarnation!)?.executed !== executed) answers.set(incarnation!, { executed, at: clock.now() })

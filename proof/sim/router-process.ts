@@ -51,7 +51,7 @@ const RUN = { run: <T>(work: () => T) => work() }
 export interface Newest {
   readonly id: string
   readonly lineage: string
-  readonly life: string
+  readonly incarnation: string
   /** The latest timeline of the cluster at that time. */
   readonly latestTimeline: number
 }

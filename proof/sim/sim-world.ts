@@ -214,14 +214,15 @@ export class SimWorld {
   }
 
   /** The current life of each server. */
-  readonly lives = (): ReadonlyMap<string, string> => new Map(this.cluster.ids.map(id => [id, this.cluster.server(id).lifeId]))
+  readonly incarnations = (): ReadonlyMap<string, string> =>
+    new Map(this.cluster.ids.map(id => [id, this.cluster.server(id).lifeId]))
 
   readonly look = (node: string): ServerLook | undefined => {
     if (!this.cluster.ids.includes(node)) return undefined
-    const { lifeId: life, data } = this.cluster.server(node)
+    const { lifeId: incarnation, data } = this.cluster.server(node)
     const values = new Map<string, string>()
     for (const [key, { value }] of data) values.set(key, value)
-    return { life, values }
+    return { incarnation, values }
   }
 
   /** The primary with the latest timeline. `undefined` while it is down: an older primary must not count as the newest then. */
@@ -230,7 +231,7 @@ export class SimWorld {
     const { latestTimeline, primary } = cluster
     const isLatest = primary && cluster.ids.every(id => cluster.server(id).wal.timeline <= primary.wal.timeline)
     if (!isLatest) return undefined
-    return { id: primary.id, lineage: lineageWrittenBy(primary), life: primary.lifeId, latestTimeline }
+    return { id: primary.id, lineage: lineageWrittenBy(primary), incarnation: primary.lifeId, latestTimeline }
   }
 
   /**

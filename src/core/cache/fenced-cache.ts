@@ -283,7 +283,7 @@ class StoredCache implements FencedCache {
   async #replace(
     db: string,
     key: string,
-    lifeMs: number,
+    ttlMs: number,
     next: (present: Entry | undefined) => Entry | undefined | Promise<Entry | undefined>,
   ): Promise<boolean | undefined> {
     for (let tries = 0; tries < MAX_TRIES; tries++) {
@@ -292,7 +292,7 @@ class StoredCache implements FencedCache {
       const entry = await next(found.value === undefined ? undefined : parse(found.value))
       if (entry === undefined) return false
       const text = JSON.stringify(entry)
-      const set = await this.#callStore(db, 'compareAndSet', () => this.#store.compareAndSet(key, found.value, text, lifeMs))
+      const set = await this.#callStore(db, 'compareAndSet', () => this.#store.compareAndSet(key, found.value, text, ttlMs))
       if (set === undefined) return undefined
       if (set.value) return true
     }

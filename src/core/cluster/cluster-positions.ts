@@ -11,7 +11,7 @@ import { LAG_DEFAULTS } from '../node/lag-limits.js'
 import type { Node } from '../node/node.js'
 import { NodeList } from '../node/node-list.js'
 import { replayMs } from '../node/replay-lag.js'
-import { lifePart } from '../position/executed.js'
+import { incarnationPart } from '../position/executed.js'
 import type { Ancestor, Ancestry, Verdict } from '../position/failover-verdict.js'
 import { hadApplied, isLater, lineageOf, type Observation } from '../position/lineage.js'
 import { Position, type PositionEntry } from '../position/position.js'
@@ -46,7 +46,7 @@ export class ClusterPositions extends NodeList {
 
   /** Whether the current primary writes this timeline. With GTIDs, it may write several. */
   isWritten(lineage: string): boolean {
-    return lineage === this.lineage || (this.term !== undefined && lifePart(lineage) === this.term.incarnationHash)
+    return lineage === this.lineage || (this.term !== undefined && incarnationPart(lineage) === this.term.incarnationHash)
   }
 
   /**

@@ -5,7 +5,7 @@ import { StatsCollector } from '../events/stats.js'
 import { lineageOf, type Observation } from '../position/lineage.js'
 import type { Cluster } from './cluster.js'
 
-describe('rule 1: positions within one life of a node', () => {
+describe('rule 1: positions within one incarnation of a node', () => {
   test('a node that has not answered yet has no proven position', () => {
     const node = newCluster().node('r1')
     expect(node.usable).toBe(false)
@@ -21,7 +21,7 @@ describe('rule 1: positions within one life of a node', () => {
     expect(node.hasApplied(`8/1`, 1n)).toBe(false)
   })
 
-  test('within one life a position never goes back, whatever the order of the answers', () => {
+  test('within one incarnation a position never goes back, whatever the order of the answers', () => {
     const event = fc.record({
       sentAt: fc.integer({ min: 1, max: 100 }),
       applied: fc.option(fc.bigInt(0n, 100n), { nil: undefined }),
@@ -47,7 +47,7 @@ describe('rule 1: positions within one life of a node', () => {
     )
   })
 
-  test('a new life may begin further back: positions of the old life prove nothing', () => {
+  test('a new incarnation may begin further back: positions of the old one prove nothing', () => {
     const cluster = clusterAt(100, 80)
     const node = cluster.node('r1')
     cluster.observe(node, answer('replica', 30, 10, { incarnation: 'life 2' }))
@@ -67,7 +67,7 @@ describe('rule 1: positions within one life of a node', () => {
     expect(node.hasApplied(T1, 0n)).toBe(false)
   })
 
-  test('a change of role is a new life', () => {
+  test('a change of role starts a new incarnation', () => {
     const cluster = clusterAt(100, 80)
     const node = cluster.node('p')
     cluster.observe(node, answer('replica', undefined, 10))

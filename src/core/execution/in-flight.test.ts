@@ -89,7 +89,7 @@ test('after a switchover, reads may finish on the old primary, which is a standb
   expect(cuts).toEqual([write.lease, read.lease])
 })
 
-test('when a server answers in a later life after a silence, statements of its earlier life are cut', () => {
+test('when a server answers in a later incarnation after a silence, statements of the earlier one are aborted', () => {
   fallSilent(cluster, 'p')
   cluster.observe(cluster.node('p'), answer('primary', 100, 10, { incarnation: 'life 2' }))
   expect(cuts).toEqual([write.lease, read.lease])

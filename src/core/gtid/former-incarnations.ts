@@ -12,7 +12,7 @@
  *
  * **Known limit:** a process cannot notice GTIDs that were used again before its first snapshot of the new primary.
  */
-import { lifePart } from '../position/executed.js'
+import { incarnationPart } from '../position/executed.js'
 import type { Verdict } from '../position/failover-verdict.js'
 import type { Vector } from '../position/lineage.js'
 import { RecentMap } from '../support/recent-map.js'
@@ -52,21 +52,21 @@ export class FormerIncarnations {
 
   /** Records that the primary was polled after this process received a position in `lineage`. */
   confirm(lineage: string, term: Term): void {
-    const incarnationHash = lifePart(lineage)
+    const incarnationHash = incarnationPart(lineage)
     if (incarnationHash !== undefined && incarnationHash !== term.incarnationHash && term.uuids.has(term.renamed(lineage)))
       this.#add(incarnationHash)
   }
 
   /** Up to which number the primary has the commits of a former incarnation's lineage. `undefined`: not known. */
   keptOf(lineage: string, term: Term): bigint | undefined {
-    const limits = this.#limits.get(lifePart(lineage) ?? '')
+    const limits = this.#limits.get(incarnationPart(lineage) ?? '')
     if (limits === undefined) return undefined
     const uuid = term.uuids.get(term.renamed(lineage))
     return uuid === undefined ? 0n : least(term.keptOf(uuid), limits.get(uuid))
   }
 
   verdict(lineage: string, offset: bigint, term: Term): Verdict {
-    const incarnationHash = lifePart(lineage)
+    const incarnationHash = incarnationPart(lineage)
     if (incarnationHash === term.incarnationHash) return 'preserved'
     if (incarnationHash === undefined) return 'foreign'
     const kept = this.keptOf(lineage, term)

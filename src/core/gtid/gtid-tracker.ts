@@ -33,7 +33,7 @@
  */
 
 import type { Node } from '../node/node.js'
-import { lifePart, lineageIn, writesOf } from '../position/executed.js'
+import { incarnationPart, lineageIn, writesOf } from '../position/executed.js'
 import type { Verdict } from '../position/failover-verdict.js'
 import type { Executed } from '../position/lineage.js'
 import { Position, type PositionEntry } from '../position/position.js'
@@ -160,10 +160,10 @@ export class GtidTracker {
    */
   mayBeLater({ lineage, offset }: PositionEntry): boolean {
     if (this.verdict(lineage, offset) !== 'preserved') return true
-    const incarnationHash = lifePart(lineage)
+    const incarnationHash = incarnationPart(lineage)
     if (offset !== 0n || incarnationHash === this.term!.incarnationHash) return false
     return this.#nodes.some(
-      ({ reachable, incarnation }) => reachable && lifePart(lineageIn('', incarnation!)) === incarnationHash,
+      ({ reachable, incarnation }) => reachable && incarnationPart(lineageIn('', incarnation!)) === incarnationHash,
     )
   }
 
@@ -179,8 +179,8 @@ export class GtidTracker {
     // An incarnation that still takes writes is no former one.
     const writing = this.#nodes
       .filter(node => node.role === 'primary' && node.reachable)
-      .map(node => lifePart(node.lineage ?? ''))
-    for (const { lineage } of entries) if (!writing.includes(lifePart(lineage))) this.#former.confirm(lineage, term)
+      .map(node => incarnationPart(node.lineage ?? ''))
+    for (const { lineage } of entries) if (!writing.includes(incarnationPart(lineage))) this.#former.confirm(lineage, term)
   }
 
   /** Translates a preserved position into a lineage of the present term. */

@@ -4,7 +4,7 @@
  *
  * During a term, only the primary's *own* source UUIDs get new GTIDs. The primary has *inherited* the other source UUIDs.
  */
-import { lifePart, lineageIn, originPart } from '../position/executed.js'
+import { incarnationPart, lineageIn, originPart } from '../position/executed.js'
 import type { Executed, Observation, Vector } from '../position/lineage.js'
 import { Position } from '../position/position.js'
 import { PrimaryLog } from '../position/primary-log.js'
@@ -52,7 +52,7 @@ export class Term {
     this.first = this.last = first
     this.before = before
     this.lineage = this.lineageOf(own[0]!)
-    this.incarnationHash = lifePart(this.lineage)!
+    this.incarnationHash = incarnationPart(this.lineage)!
     this.logs.set(this.lineage, log)
     this.reusedUuids = own.filter(uuid => numberIn(highest, uuid) < numberIn(most, uuid))
     this.enter(first)

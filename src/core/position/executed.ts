@@ -13,9 +13,9 @@ import { createHash } from 'node:crypto'
 import { RecentMap } from '../support/recent-map.js'
 import { lineageOf, type Observation, ORIGIN_CHARACTERS } from './lineage.js'
 
-export { type Executed, lifePart, type Vector } from './lineage.js'
+export { type Executed, incarnationPart, type Vector } from './lineage.js'
 
-const LIFE_CHARACTERS = 6
+const INCARNATION_CHARACTERS = 6
 const hashes = new RecentMap<string, string>(4_096)
 
 function hashOf(text: string, characters: number): string {
@@ -29,7 +29,7 @@ function hashOf(text: string, characters: number): string {
 
 /** The name under which positions carry the GTIDs of the source UUID `origin`, in this incarnation of the primary. */
 export function lineageIn(origin: string, incarnation: string): string {
-  return `${hashOf(origin, ORIGIN_CHARACTERS)}.${hashOf(incarnation, LIFE_CHARACTERS)}`
+  return `${hashOf(origin, ORIGIN_CHARACTERS)}.${hashOf(incarnation, INCARNATION_CHARACTERS)}`
 }
 
 /** The part of a lineage's name that stands for the source UUID. */

@@ -296,7 +296,7 @@ describe('restarts', () => {
     expect(hlc.now()).toBe(packStamp(START, 0))
   })
 
-  test('a life begins above all stamps of the one before, also when the clock was set back; and above what that one received', () => {
+  test('an incarnation begins above all stamps of the one before, also when the clock was set back; and above what that one received', () => {
     const host = new Host()
     host.receive(packStamp(START + 400, 9))
     const last = host.now()

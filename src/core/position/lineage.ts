@@ -142,7 +142,7 @@ export type Probe = (nodeId: string, timeoutMs: number) => Promise<Observation>
 /** With GTIDs, a lineage begins with a hash of the source UUID, of this length (`executed.ts`). */
 export const ORIGIN_CHARACTERS = 8
 
-/** The part of a lineage's name that stands for the life. `undefined`: {@link lineageIn} did not make the name. */
-export function lifePart(lineage: string): string | undefined {
+/** The part of a timeline's name that identifies the incarnation. `undefined`: {@link lineageIn} did not make the name. */
+export function incarnationPart(lineage: string): string | undefined {
   return lineage[ORIGIN_CHARACTERS] === '.' ? lineage.slice(ORIGIN_CHARACTERS + 1) : undefined
 }

@@ -1,6 +1,6 @@
 /** Formats positions for people. Events, JSON and the fields of errors keep the exact form of `Position.toString()`. */
 
-import { lifePart, parseLineage } from './lineage.js'
+import { incarnationPart, parseLineage } from './lineage.js'
 import { MAX_OFFSET } from './position.js'
 
 /** Formats an LSN as PostgreSQL does, such as `16/B374D848`. */
@@ -33,6 +33,6 @@ function readableEntry(entry: string): string | undefined {
   if (timeline !== undefined) return `${isUnknown ? 'an unknown LSN' : formatLsn(offset)}, ${timeline}`
 
   // A position holds only a hash of the GTID's source, which would mean nothing to the reader.
-  if (lifePart(lineage) !== undefined) return isUnknown ? 'an unknown GTID' : `GTID number ${offset}`
+  if (incarnationPart(lineage) !== undefined) return isUnknown ? 'an unknown GTID' : `GTID number ${offset}`
   return undefined
 }

@@ -203,7 +203,7 @@ describe('a request', () => {
     expect((await during(() => reads)).slice(2)).not.toContain('a')
   })
 
-  test('that lives on returns only after a replica has recovered', async () => {
+  test('that stays open returns only after a replica has recovered', async () => {
     const { cluster, during, work, times, read, moved } = await withPool(10)
     await work(15)
     expect(await during(() => times(8, () => read(moved)))).toEqual(Array(8).fill('a'))

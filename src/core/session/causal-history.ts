@@ -4,7 +4,7 @@
  */
 
 import type { Cluster } from '../cluster/cluster.js'
-import { lifePart } from '../position/executed.js'
+import { incarnationPart } from '../position/executed.js'
 import { MAX_OFFSET, Position, type PositionEntry } from '../position/position.js'
 import { translate } from '../routing/fence.js'
 import type { Clock } from '../support/clock.js'
@@ -265,8 +265,9 @@ export class CausalHistory {
     const isSettled = ({ lineage, offset }: PositionEntry) => {
       if (!current) return false
       // A primary with numbered commits has all origins of its life, also the old ones that its position leaves out.
-      const life = offset === MAX_OFFSET ? lifePart(lineage) : undefined
-      if (life !== undefined && position.entries.some(entry => lifePart(entry.lineage) === life)) return true
+      const incarnationHash = offset === MAX_OFFSET ? incarnationPart(lineage) : undefined
+      if (incarnationHash !== undefined && position.entries.some(entry => incarnationPart(entry.lineage) === incarnationHash))
+        return true
       const isOfOther = position.offsetIn(lineage) === undefined
       return isOfOther ? offset <= (reportedLost.offsetIn(lineage) ?? -1n) : offset === MAX_OFFSET
     }

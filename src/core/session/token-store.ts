@@ -5,7 +5,7 @@
  *   know the user, too: another device may have written since.
  * - **A store may forget a user, but may never remember less.** An unknown user is safe: the primary is
  *   asked. So the PostgreSQL table is unlogged, and what Redis wrote in an earlier incarnation counts as unknown
- *   (`stores/redis/life.ts`).
+ *   (`stores/redis/incarnation.ts`).
  * - **A write is acknowledged when the store has its position, or when no process trusts the store**
  *   (`core/session/store-mark.ts`). Otherwise an unwritable store would give out old positions.
  * - **A store drops positions whose loss was reported.** Otherwise they would return with every request.

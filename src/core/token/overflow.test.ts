@@ -11,7 +11,7 @@ import { TokenCodec } from './codec.js'
 import { EMPTY_HISTORY } from './history.js'
 
 const ORIGINS = ['a', 'b', 'c', 'd', 'e', 'f', 'g', 'h']
-const inLife = (life: string) => ORIGINS.map(origin => lineageIn(origin, life))
+const inIncarnation = (incarnation: string) => ORIGINS.map(origin => lineageIn(origin, incarnation))
 
 /** The session of the next request, after writes in all these lineages. */
 function carried(lineages: readonly string[]): Session {
@@ -47,11 +47,11 @@ function twoReads(session: Session, cluster: Cluster): readonly string[] {
 }
 
 test('numbered commits that do not fit in a token: a later primary reports once that they may be lost', () => {
-  expect(twoReads(carried(inLife('server 1')), numbered('server 2', 5n))).toEqual(['possibly-lost', 'at'])
+  expect(twoReads(carried(inIncarnation('server 1')), numbered('server 2', 5n))).toEqual(['possibly-lost', 'at'])
 })
 
 test('numbered commits that do not fit in a token: the same primary settles them, and reports no loss', () => {
-  expect(twoReads(carried(inLife('server 1')), numbered('server 1', 9n))).toEqual(['primary', 'at'])
+  expect(twoReads(carried(inIncarnation('server 1')), numbered('server 1', 9n))).toEqual(['primary', 'at'])
 })
 
 test('more timelines than a token holds: the latest is kept, and the loss is reported once', () => {
@@ -61,6 +61,6 @@ test('more timelines than a token holds: the latest is kept, and the loss is rep
 })
 
 test('more incarnations of primaries than a token holds: the loss is reported once', () => {
-  const session = carried([1, 2, 3, 4, 5, 6].flatMap(life => inLife(`server ${life}`)))
+  const session = carried([1, 2, 3, 4, 5, 6].flatMap(incarnation => inIncarnation(`server ${incarnation}`)))
   expect(twoReads(session, numbered('server 6', 9n))).toEqual(['possibly-lost', 'at'])
 })

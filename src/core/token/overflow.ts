@@ -11,7 +11,7 @@
  * **Known limit:** with positions in several regions, the token says only "uncertain". The regions are then asked for their
  * present positions, and a loss in one of them is not told.
  */
-import { lifePart, parseLineage } from '../position/lineage.js'
+import { incarnationPart, parseLineage } from '../position/lineage.js'
 import { MAX_OFFSET, Position } from '../position/position.js'
 
 /** Placeholders that stand for all positions in `lineages`: one for each history, and at most `max`. */
@@ -19,7 +19,7 @@ export function placeholdersFor(lineages: readonly string[], max: number): Posit
   const logs = new Set(lineages.map(lineage => parseLineage(lineage)?.system))
   if (logs.size > 1) return Position.zero
   // With numbered commits, a life of a primary is one history, however many origins it has.
-  const byHistory = new Map(lineages.map(lineage => [lifePart(lineage) ?? lineage, lineage]))
+  const byHistory = new Map(lineages.map(lineage => [incarnationPart(lineage) ?? lineage, lineage]))
   // The latest history must stay: a process that does not know it yet must not use the old primary.
   const latestFirst = [...byHistory.values()].sort((a, b) => (parseLineage(b)?.epoch ?? 0) - (parseLineage(a)?.epoch ?? 0))
   return Position.of(latestFirst.slice(0, max).map(lineage => ({ lineage, offset: MAX_OFFSET })))

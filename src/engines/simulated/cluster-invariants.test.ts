@@ -80,9 +80,9 @@ function commonFaults(cluster: SimulatedCluster): readonly ((id: string, other: 
 /** Checks that a server's answers only grow within one life. */
 class Growth {
   readonly #seen = new Map<string, number>()
-  grows(life: string, position: number): void {
-    expect(position, life).toBeGreaterThanOrEqual(this.#seen.get(life) ?? 0)
-    this.#seen.set(life, position)
+  grows(incarnation: string, position: number): void {
+    expect(position, incarnation).toBeGreaterThanOrEqual(this.#seen.get(incarnation) ?? 0)
+    this.#seen.set(incarnation, position)
   }
 }
 
@@ -129,7 +129,7 @@ async function world(seed: number): Promise<string> {
   return `${cluster.simulation.digest} ${cluster.simulation.events} ${JSON.stringify([...cluster.finalValues()])}`
 }
 
-test('logs stay logs, positions of a life only grow, and the same seed gives the same world', async () => {
+test('logs stay logs, positions of an incarnation only grow, and the same seed gives the same world', async () => {
   await fc.assert(
     fc.asyncProperty(fc.integer({ min: 0, max: 2 ** 40 }), async seed => {
       const first = await world(seed)

@@ -78,7 +78,7 @@ describe('replication', () => {
   })
 })
 
-describe('lives', () => {
+describe('incarnations', () => {
   test('an asynchronous commit is answered and visible; a crash loses it without a new timeline', async () => {
     const { cluster, open, read, write, during, show } = world()
     const before = await open('a')
@@ -108,7 +108,7 @@ describe('lives', () => {
     expect(await show('a')).toBe('stopped')
   })
 
-  test('a restarted standby begins at a restart point, in a new life, and catches up', async () => {
+  test('a restarted standby begins at a restart point, in a new incarnation, and catches up', async () => {
     const { cluster, open, write, during, show, pass } = world()
     const primary = await open('a')
     for (let i = 0; i < 10; i++) await write(primary, String(i))

@@ -164,7 +164,7 @@ export abstract class ServerProcess implements Host {
    * records of its log. Default: all.
    */
   start(consistent?: number): void {
-    this.#nextLife()
+    this.#nextIncarnation()
     this.state = 'running'
     this.started(consistent)
   }
@@ -176,7 +176,7 @@ export abstract class ServerProcess implements Host {
     if (!wasRunning) return
     this.onEnd()
     this.markTable.empty()
-    this.#nextLife()
+    this.#nextIncarnation()
     this.#frozen = false
     this.#backlog.length = 0
     this.locks.clear()
@@ -196,7 +196,7 @@ export abstract class ServerProcess implements Host {
     for (const run of backlog) this.#simulation.after(0, () => this.whenAwake(run))
   }
 
-  #nextLife(): void {
+  #nextIncarnation(): void {
     this.#life++
     this.#lifeId = `${this.id}#${this.#life}`
   }

@@ -31,20 +31,20 @@ class Stream {
   open = true
   readonly toUpstream: Channel
   readonly toStandby: Channel
-  readonly #upstreamLife: number
+  readonly #upstreamIncarnation: number
 
   constructor(receiver: Receiver, upstream: Server) {
     const { server } = receiver
     this.receiver = receiver
     this.upstream = upstream
-    this.#upstreamLife = upstream.life
+    this.#upstreamIncarnation = upstream.life
     const { network } = server.context
     this.toUpstream = network.channel(server.id, upstream.id, () => this.break())
     this.toStandby = network.channel(upstream.id, server.id, () => this.break())
   }
 
   get isStale(): boolean {
-    return this.upstream.state !== 'dead' && this.upstream.life !== this.#upstreamLife
+    return this.upstream.state !== 'dead' && this.upstream.life !== this.#upstreamIncarnation
   }
 
   /** Sends a message to the standby, which handles it when it is not frozen. */

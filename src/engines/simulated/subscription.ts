@@ -76,7 +76,7 @@ class Stream {
   readonly #subscription: Subscription
   readonly #sender: Server
   readonly #receiver: Server
-  readonly #lives: string
+  readonly #incarnations: string
   readonly #toSender: Channel
   readonly #toReceiver: Channel
   #isBroken = false
@@ -92,7 +92,7 @@ class Stream {
     this.#subscription = subscription
     this.#sender = sender
     this.#receiver = receiver
-    this.#lives = this.#currentLives
+    this.#incarnations = this.#currentIncarnations
     const { network } = sender.context
     const onBreak = () => this.close()
     this.#toSender = network.channel(receiver.id, sender.id, onBreak)
@@ -108,10 +108,10 @@ class Stream {
   get isOpen(): boolean {
     const { from, to } = this.#subscription.options
     const arePrimaries = from.primary === this.#sender && to.primary === this.#receiver
-    return !this.#isBroken && arePrimaries && this.#lives === this.#currentLives
+    return !this.#isBroken && arePrimaries && this.#incarnations === this.#currentIncarnations
   }
 
-  get #currentLives(): string {
+  get #currentIncarnations(): string {
     return `${this.#sender.lifeId} ${this.#receiver.lifeId}`
   }
 

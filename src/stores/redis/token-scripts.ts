@@ -3,9 +3,9 @@
  *
  * A user's hash has one field `=<lineage>` for each lineage, which is the name of a history of writes. A
  * failover begins a new one. The field's value is the offset in 16 lower-case hexadecimal digits, which sort
- * correctly as text. The field `@` names the life of Redis in which the hash was written last (`life.ts`).
+ * correctly as text. The field `@` names the incarnation of Redis in which the hash was written last (`incarnation.ts`).
  */
-import { LIFE } from './life.js'
+import { INCARNATION } from './incarnation.js'
 import { script } from './redis-client.js'
 
 /** The first character of each field that holds a position. The only other field, `@`, names a life of Redis. */
@@ -23,13 +23,13 @@ end
  * Stores a user's position, unless a later one is stored already. Also removes the settled entries: positions
  * of lost writes of which the user has been told.
  *
- * KEYS: the user's hash, the sorted set of users, the witness of `life.ts`. ARGV: the user's name in the set, the
+ * KEYS: the user's hash, the sorted set of users, the witness of `incarnation.ts`. ARGV: the user's name in the set, the
  * number of settled entries, the settled entries, the position's entries, the TTL in milliseconds. Each entry is a field and
  * an offset. A user who may not run `PEXPIRE` still stores positions: {@link CHECK} reports that.
  *
  * Only a new position makes a hash of an earlier life count again. Removing entries does not replace what Redis lost.
  */
-export const RAISE = script(`${LIFE}${NOW}
+export const RAISE = script(`${INCARNATION}${NOW}
 local life = present_life(KEYS[3])
 local ttl = table.remove(ARGV)
 local settled = tonumber(ARGV[2])
@@ -57,13 +57,13 @@ return 0
  * Returns the fields and values of a user's hash. Returns nothing when it is from another life of Redis, because
  * newer positions may have been lost.
  *
- * KEYS: the user's hash, the witness of `life.ts`.
+ * KEYS: the user's hash, the witness of `incarnation.ts`.
  *
  * The script also writes, without changing anything: the field exists already. A Redis
  * that refuses writes (no memory, no disk, too few replicas) has not received the newest positions. There the
  * script fails, so nobody trusts an old position.
  */
-export const GET = script(`${LIFE}
+export const GET = script(`${INCARNATION}
 local written_in = redis.call('HGET', KEYS[1], '@')
 if not written_in or not is_present_life(written_in, KEYS[2]) then return {} end
 redis.call('HSETNX', KEYS[1], '@', '')
@@ -154,9 +154,9 @@ return removed
 
 /**
  * Tries the commands of the other scripts, since Redis's own errors often do not name the command. Returns the name and the
- * error of each one that fails. KEYS: a scratch key, the witness of `life.ts`.
+ * error of each one that fails. KEYS: a scratch key, the witness of `incarnation.ts`.
  */
-export const CHECK = script(`${LIFE}
+export const CHECK = script(`${INCARNATION}
 local key = KEYS[1]
 local commands = {
   {'TIME'}, {'HSET', key, 'a', 1}, {'HSETNX', key, 'a', 1}, {'PEXPIRE', key, 1000}, {'PTTL', key}, {'HGET', key, 'a'},

@@ -4,8 +4,8 @@ import { connections } from './connections.js'
 import type { ContractCase } from './contract-case.js'
 import type { Capabilities, ContractCluster } from './engine-under-test.js'
 import { fences } from './fences.js'
-import { lives } from './lives.js'
 import { positions } from './positions.js'
+import { restarts } from './restarts.js'
 import { Stage } from './stage.js'
 
 export const ENGINE_CONTRACT: readonly ContractCase[] = Object.freeze([
@@ -13,7 +13,7 @@ export const ENGINE_CONTRACT: readonly ContractCase[] = Object.freeze([
   ...captures,
   ...fences,
   ...connections,
-  ...lives,
+  ...restarts,
 ])
 
 /**

@@ -125,7 +125,7 @@ export class Observer {
   }
 
   /** Whether a read-only server is still the primary. */
-  async #staysPrimary(row: Row, life: string, { follows, group }: Facts): Promise<boolean> {
+  async #staysPrimary(row: Row, incarnation: string, { follows, group }: Facts): Promise<boolean> {
     const { node, cluster, isDeclared, peers } = this.#context
     const isReplaced = (cluster.appointed ?? node) !== node || peers().some(peer => peer.node.role === 'primary')
     // A group chooses its own primary, and makes the others read-only.
@@ -134,7 +134,7 @@ export class Observer {
       return false
     }
     const isFirst = isDeclared && cluster.lineage === undefined && follows === false
-    if (this.#primaryIn !== life && !isFirst && !(isDeclared && peers().length === 0)) return false
+    if (this.#primaryIn !== incarnation && !isFirst && !(isDeclared && peers().length === 0)) return false
     const server = sourceNameOf(row)
     return !(await Promise.all(peers().map(peer => peer.replicatesFrom(server)))).includes(false)
   }
@@ -162,11 +162,11 @@ export class Observer {
     return this.#facts
   }
 
-  async #roleOf(row: Row, life: string, facts: Facts): Promise<Role> {
+  async #roleOf(row: Row, incarnation: string, facts: Facts): Promise<Role> {
     const { node, cluster, isDeclared, peers } = this.#context
     if (!isWritable(row)) {
-      this.#readOnlyIn = life
-      return (await this.#staysPrimary(row, life, facts)) ? 'primary' : 'replica'
+      this.#readOnlyIn = incarnation
+      return (await this.#staysPrimary(row, incarnation, facts)) ? 'primary' : 'replica'
     }
     const { follows, group } = facts
     if (cluster.appointed === node) return 'primary'
@@ -176,15 +176,15 @@ export class Observer {
     }
     if (follows) return 'replica'
     const declared = peers().find(peer => peer.spec.declaredPrimary && peer.node.role !== 'replica')
-    if (declared === undefined || this.#readOnlyIn === life || (node === cluster.primary && node.role === 'primary'))
+    if (declared === undefined || this.#readOnlyIn === incarnation || (node === cluster.primary && node.role === 'primary'))
       return 'primary'
     const around = { isPrimary: true, group }
     if (refusalOf(row, around) === undefined) {
       const { own, highest } = executedOf(row, around)
       if (follows === false || own.some(origin => highest.has(origin))) return 'primary'
     }
-    if (this.#carelessIn !== life && !(await declared.takesWrites(false))) return 'primary'
-    this.#carelessIn = life
+    if (this.#carelessIn !== incarnation && !(await declared.takesWrites(false))) return 'primary'
+    this.#carelessIn = incarnation
     return 'replica'
   }
 }

@@ -10,7 +10,7 @@ export type Row = Readonly<Record<string, string | null | undefined>>
 export type RunQuery = (sql: string) => Promise<readonly Row[]>
 
 /** `UUID_SHORT()` holds the time of the server's start. So it tells two lives of a server apart. 16 million calls look like a restart. */
-const LIFE = "CONCAT_WS('/', @@global.server_id, @@hostname, @@port, UUID_SHORT() >> 24) AS life"
+const INCARNATION = "CONCAT_WS('/', @@global.server_id, @@hostname, @@port, UUID_SHORT() >> 24) AS life"
 
 /**
  * A transaction becomes visible a moment before its GTID moves from `gtid_owned` to `gtid_executed`. So `owned` comes
@@ -24,9 +24,9 @@ const GTIDS = `@@read_only AS read_only, @@log_bin AS log_bin, @@innodb_read_onl
 const CONNECTION = 'DATABASE() AS db, @@autocommit AS autocommit, @@version AS version'
 
 /** `LIMIT` overrides an application's `sql_select_limit`. */
-export const POSITION = `SELECT ${LIFE}, ${GTIDS} LIMIT 1`
+export const POSITION = `SELECT ${INCARNATION}, ${GTIDS} LIMIT 1`
 export const LOCATE = `SELECT ${GTIDS} LIMIT 1`
-export const CHECK = `SELECT ${LIFE}, ${CONNECTION}, ${GTIDS} LIMIT 1`
+export const CHECK = `SELECT ${INCARNATION}, ${CONNECTION}, ${GTIDS} LIMIT 1`
 
 /** For a server that speaks MySQL's protocol and refuses the queries above. */
 export const PLAIN_CHECK = 'SELECT DATABASE() AS db, @@version AS version, @@read_only AS read_only LIMIT 1'

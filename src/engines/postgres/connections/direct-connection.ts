@@ -29,7 +29,7 @@ import { keepAliveFor } from '../../../core/support/keep-alive.js'
 import { settleWithin } from '../../../core/support/settle-within.js'
 import { type Connection, processIdOf, sendAndWait } from '../driver/driver.js'
 import type { OwnConnection } from '../driver/own-connection.js'
-import { isSameLife } from '../server/answerer.js'
+import { isSameIncarnation } from '../server/answerer.js'
 import type { IdentifiedServer, InternalQuery } from '../server/internal-queries.js'
 import { identityOf } from '../server/position-query.js'
 import type { Identify } from './identifier.js'
@@ -238,7 +238,7 @@ export class DirectConnection {
  */
 function checkedIncarnation({ row, isPooled }: IdentifiedServer, { incarnation, views }: Node): string {
   if (isPooled) throw new Error('it leads through a pooler')
-  if (incarnation === undefined || !isSameLife(row.incarnation, incarnation)) throw new Error('it leads to another server')
+  if (incarnation === undefined || !isSameIncarnation(row.incarnation, incarnation)) throw new Error('it leads to another server')
 
   // `latestByTable` looks up table names on this connection.
   const database = (views.application ?? views.monitor)?.database

@@ -29,7 +29,7 @@
 
 import type { Clock } from '../../../core/support/clock.js'
 import { RecentMap } from '../../../core/support/recent-map.js'
-import { type Answerer, isSameLife } from '../server/answerer.js'
+import { type Answerer, isSameIncarnation } from '../server/answerer.js'
 import type { PositionRow, ServerIdentity } from '../server/position-query.js'
 import type { PoolMode } from './pool-mode.js'
 
@@ -83,7 +83,7 @@ export class Pooler {
    */
   noteAnswer(row: PooledRow | undefined, meant: ServerIdentity): boolean {
     if (row !== undefined && row.pid !== meant.pid) this.mode = 'transaction'
-    const isMeant = row !== undefined && isSameLife(row.incarnation, meant.incarnation)
+    const isMeant = row !== undefined && isSameIncarnation(row.incarnation, meant.incarnation)
     if (isMeant) this.lastAnswer = { row, identity: meant, at: this.#clock.now() }
     else this.isMoved = true
     return isMeant

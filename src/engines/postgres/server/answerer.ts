@@ -20,6 +20,6 @@ export class ServerReplacedError extends Error {
  * lack its last part, the start time of the checkpointer. A database session noted that text when its role could not
  * see this time yet. A session ends with the life of its server, so it is the same life.
  */
-export function isSameLife(one: string, other: string): boolean {
+export function isSameIncarnation(one: string, other: string): boolean {
   return one === other || one.startsWith(`${other}/`) || other.startsWith(`${one}/`)
 }

@@ -42,7 +42,7 @@ test('a standby is refused if the role may not see its history; on a primary eve
   expect(identityOf({ ...row, may_see: false, recovering: false }).system).toBe('7')
 })
 
-test('an answer that came through a pooler counts only if it is from the same life of the server', () => {
+test('an answer that came through a pooler counts only if it is from the same incarnation of the server', () => {
   const [system, postmaster, checkpointer] = row.incarnation.split('/')
   expect(seen({}).role).toBe('replica')
   // A session that noted its server before its user could see the checkpointer.

@@ -2,7 +2,7 @@
 import type { Observation } from '../../../core/position/lineage.js'
 import { ConfigurationError } from '../../../core/support/errors.js'
 import type { SearchPath } from '../statement/index.js'
-import { type Answerer, isSameLife, ServerReplacedError } from './answerer.js'
+import { type Answerer, isSameIncarnation, ServerReplacedError } from './answerer.js'
 import type { ViewRow } from './connection-view.js'
 import { epochOf, learnEpochs, newestDecision } from './decisions.js'
 import { noteFlushed } from './flushed-lsn.js'
@@ -131,7 +131,7 @@ export function observationOf(
   sentAt: number,
   receivedAt: number,
 ): PostgresObservation {
-  if (row.incarnation !== undefined && !isSameLife(row.incarnation, identity.incarnation)) throw new ServerReplacedError()
+  if (row.incarnation !== undefined && !isSameIncarnation(row.incarnation, identity.incarnation)) throw new ServerReplacedError()
   noteFlushed(identity.incarnation, row.flushed)
   const applied = row.applied === null ? undefined : parseLsn(row.applied)
   return {

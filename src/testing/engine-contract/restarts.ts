@@ -15,7 +15,7 @@ import type { Opened, Stage } from './stage.js'
  */
 const MONITOR_SLEEPS = { pollIntervalMs: 60_000, pollTimeoutMs: 10_000 }
 
-export const lives: readonly ContractCase[] = [
+export const restarts: readonly ContractCase[] = [
   {
     name: 'a new incarnation is noticed on a new connection, before its first use',
     needs: ['restart'],

@@ -1,16 +1,16 @@
 /**
- * Names the present *life* of a Redis server: a time in which it has been the primary without a break, and has kept
- * every write. Redis replicates and saves after it has acknowledged a write. So data of an earlier life may lack their
- * newest changes.
+ * Names the present *incarnation* (in Lua, `life`) of a Redis server: a time in which it has been the primary without a break,
+ * and has kept every write. Redis replicates and saves after it has acknowledged a write. So data of an earlier
+ * incarnation may lack their newest changes.
  *
  * **The run id is not enough.** A server keeps it when it becomes a replica, drops its last writes to follow the new
- * primary, and is promoted again. But every promotion makes a new replication id. So a life's name has both ids. Redis
+ * primary, and is promoted again. But every promotion makes a new replication id. So the name has both ids. Redis
  * also changes the replication id when its first replica connects. That only makes all users unknown once.
  *
- * **Older releases** name a life by the run id alone. Such a name counts while the server shows no trace of having been
- * a replica. These releases do not know the longer name, so they treat such a user as unknown.
+ * **Older releases** name an incarnation by the run id alone. Such a name counts while the server shows no trace of having
+ * been a replica. These releases do not know the longer name, so they treat such a user as unknown.
  *
- * **Without `INFO`**, which the rule `-@dangerous` forbids, a key is the witness. Its value is the life's name, a number.
+ * **Without `INFO`**, which the rule `-@dangerous` forbids, a key is the witness. Its value is the incarnation's name.
  *
  * 1. Redis keeps a number in the encoding `int`. An empty `APPEND` changes that to `raw`, and is not replicated.
  * 2. Every copy has the encoding `int` again: on a replica, after a restart, and after a full resynchronisation.
@@ -22,7 +22,7 @@
  */
 
 /** The Lua functions `present_life(witness)` and `is_present_life(name, witness)`. `witness` is the name of a key. */
-export const LIFE = `
+export const INCARNATION = `
 local function info(section)
   if redis.acl_check_cmd and not redis.acl_check_cmd('INFO', section) then return '' end
   local text = redis.pcall('INFO', section)
