@@ -35,8 +35,8 @@ export {
   packStamp,
   unpackStamp,
 } from './core/position/hybrid-logical-clock.js'
-export { type Executed, lineageOf, type Observation, type Role, type Vector } from './core/position/lineage.js'
 export { Position } from './core/position/position.js'
+export { type Executed, lineageOf, type Observation, type Role, type Vector } from './core/position/timeline.js'
 export type { OwnValue } from './core/read/own-values.js'
 export type { ReadAnswer, ReadForm } from './core/read/read-form.js'
 export type { ReadOptions, RouteOptions } from './core/read/read-options.js'

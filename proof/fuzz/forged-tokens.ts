@@ -11,7 +11,7 @@ export const SECRETS = ['the signing secret of this run', 'the secret before it,
 const STRANGER = 'a secret that nobody here knows'
 const YEAR_MS = 365 * 86_400_000
 
-export const LINEAGE = '7000000000000000001/1'
+export const TIMELINE = '7000000000000000001/1'
 
 /** The issuers of tokens. Two are accepted here, one of them by an older key. The third is not. */
 const ISSUERS = {
@@ -46,11 +46,11 @@ export const user: fc.Arbitrary<string | undefined> = fc.oneof(
 )
 
 /** Positions in the current history that no replica of `token-target.ts` has reached. */
-const ahead = fc.constantFrom(Position.at(LINEAGE, 900n), Position.at(LINEAGE, 2n ** 63n))
+const ahead = fc.constantFrom(Position.at(TIMELINE, 900n), Position.at(TIMELINE, 2n ** 63n))
 const anyPosition = fc
   .array(
     fc.record({
-      lineage: fc.constantFrom(LINEAGE, '7000000000000000001/2', '8000000000000000009/1', 'eu'),
+      lineage: fc.constantFrom(TIMELINE, '7000000000000000001/2', '8000000000000000009/1', 'eu'),
       offset: fc.oneof(fc.constantFrom(0n, 1n, 2n ** 64n - 1n), fc.bigInt(0n, 2n ** 64n - 1n)),
     }),
     { maxLength: 2 },

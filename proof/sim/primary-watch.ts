@@ -20,7 +20,8 @@ const OBJECTIONS: Record<Rule, (change: Change) => string | false> = {
     const others = nodes.filter(node => node.reachable && !node.balanced && node !== claim.node)
     if (others.some(({ role }) => role === 'primary')) return 'it is one of several primaries, and no standby follows it'
     return (
-      others.some(({ usable, record = 0 }) => usable && Math.floor(record) > claim.epoch) && 'a standby knows a later timeline'
+      others.some(({ usable, record = 0 }) => usable && Math.floor(record) > claim.timelineId) &&
+      'a standby knows a later timeline'
     )
   },
   decision: ({ cluster: { nodes }, claim, decided, previous }) => {
@@ -29,9 +30,9 @@ const OBJECTIONS: Record<Rule, (change: Change) => string | false> = {
   },
   followed: ({ cluster, claim }) => !isFollowed(claim, cluster.nodes) && 'no standby follows it',
   failover: ({ claim, previous }) => {
-    const { node, epoch, restartedAt } = previous!
+    const { node, timelineId, restartedAt } = previous!
     if (claim.isStray) return 'it is a stray'
-    if (claim.epoch < Math.floor(epoch)) return `its timeline is older than that of ${node.id}`
+    if (claim.timelineId < Math.floor(timelineId)) return `its timeline is older than that of ${node.id}`
     return node.reachable && restartedAt <= (claim.standbyUntil ?? claim.since) && `${node.id} answers`
   },
   restart: () => 'that rule only keeps a primary',

@@ -10,7 +10,7 @@
  */
 import type { Cluster } from '../../src/core/cluster/cluster.js'
 import { lineageIn } from '../../src/core/position/executed.js'
-import type { Executed } from '../../src/core/position/lineage.js'
+import type { Executed } from '../../src/core/position/timeline.js'
 import type { Clock } from '../../src/core/support/clock.js'
 import type { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
 import { NumberedServer } from '../../src/engines/simulated/numbered-server.js'
@@ -42,7 +42,7 @@ interface Commit {
 /** What one process has seen. */
 interface Witness {
   /** For each lineage that it has used: the replicas' answers that it had when it first looked at that primary. */
-  readonly lineages: Map<string, ReadonlyMap<string, Executed>>
+  readonly timelines: Map<string, ReadonlyMap<string, Executed>>
 }
 
 export class ReusedNumbers {
@@ -66,13 +66,13 @@ export class ReusedNumbers {
   watchProcess(cluster: Cluster, clock: Clock): void {
     if (this.#world.plan.numbered === undefined) return
     for (const commit of this.#replaced.splice(0)) this.#world.losses.add(commit.versions)
-    const witness: Witness = { lineages: new Map() }
+    const witness: Witness = { timelines: new Map() }
     const answers = new Map<string, { readonly executed: Executed; readonly at: number }>()
     const look = () => {
       const { lineage, primary, nodes } = cluster
-      if (lineage !== undefined && primary !== undefined && !witness.lineages.has(lineage)) {
+      if (lineage !== undefined && primary !== undefined && !witness.timelines.has(lineage)) {
         const before = [...answers].filter(([, { at }]) => at <= primary.observedAt)
-        witness.lineages.set(lineage, new Map(before.map(([incarnation, { executed }]) => [incarnation, executed])))
+        witness.timelines.set(lineage, new Map(before.map(([incarnation, { executed }]) => [incarnation, executed])))
       }
       for (const { incarnation, executed } of nodes) {
         if (executed && answers.get(incarnation!)?.executed !== executed) answers.set(incarnation!, { executed, at: clock.now() })
@@ -94,13 +94,13 @@ export class ReusedNumbers {
   }
 
   #numbered(server: NumberedServer, { origin, number }: CommitNumber, versions: readonly Version[]): void {
-    const lineage = lineageOf(server)
+    const lineage = timelineOf(server)
     const earlier = this.#commits.get(`${origin} ${number}`) ?? []
     this.#commits.set(`${origin} ${number}`, [...earlier, { versions, origin, lineage }])
     // Also after a rebuild and a promotion, a router may refuse replicas for that, until the operator rebuilds them.
     this.#world.hasFallen ||= earlier.length > 0
     for (const commit of earlier) {
-      const isSeen = this.#every(({ lineages }) => lineages.has(lineage) && lineages.has(commit.lineage))
+      const isSeen = this.#every(({ timelines }) => timelines.has(lineage) && timelines.has(commit.lineage))
       this.#world.tally.add(isSeen ? 'numbered: number used again, and seen' : 'numbered: number used again, unseen')
       if (isSeen) this.#replaced.push(commit)
       else this.#world.losses.add(commit.versions)
@@ -116,8 +116,8 @@ export class ReusedNumbers {
   /** Rebuilds a replica that has the number's earlier commit, unless every router has seen that. Returns whether it stays. */
   #keepIfSeen(replica: NumberedServer, { origin, number }: CommitNumber): boolean {
     const commits = this.#commits.get(`${origin} ${number}`)!
-    const hasSeen = ({ lineages }: Witness) =>
-      (lineages.get(commits.at(-1)!.lineage)?.get(incarnationOf(replica.system, replica.lifeId))?.highest.get(origin) ?? 0n) >=
+    const hasSeen = ({ timelines }: Witness) =>
+      (timelines.get(commits.at(-1)!.lineage)?.get(incarnationOf(replica.system, replica.lifeId))?.highest.get(origin) ?? 0n) >=
       number
     if (this.#replaced.includes(commits.at(-2)!) && this.#every(hasSeen)) return true
     if (!this.#world.excuse('rebuilt-for-reused-gtid')) return true
@@ -133,7 +133,7 @@ export class ReusedNumbers {
 }
 
 /** The usual lineage of the server, if it is the primary. */
-export function lineageOf(server: NumberedServer): string {
+export function timelineOf(server: NumberedServer): string {
   return lineageIn(server.name, incarnationOf(server.system, server.lifeId))
 }
 

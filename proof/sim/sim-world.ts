@@ -1,7 +1,7 @@
 /** The world in which a schedule runs: the simulation, the servers, routers and devices, and all records. */
 
-import { lineageOf } from '../../src/core/position/lineage.js'
 import { Position } from '../../src/core/position/position.js'
+import { lineageOf } from '../../src/core/position/timeline.js'
 import { memoryTokenStore } from '../../src/core/session/token-store.js'
 import { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
 import { incarnationOf } from '../../src/engines/simulated/position-answers.js'
@@ -28,7 +28,7 @@ import type { IssuedToken } from './forged-token.js'
 import { type Mix, mixesIn } from './mixes.js'
 import { OWN_RULES, Violations } from './own-rules.js'
 import { Recorder } from './recorder.js'
-import { isNumbered, lineageOf as numberedLineageOf, ReusedNumbers } from './reused-numbers.js'
+import { isNumbered, timelineOf as numberedTimelineOf, ReusedNumbers } from './reused-numbers.js'
 import { MAX_WAITING, type Newest, READERS, RouterProcess } from './router-process.js'
 import type { Death, DevicePlan, Schedule, World } from './schedule.js'
 import { Tally } from './seed-report.js'
@@ -231,7 +231,7 @@ export class SimWorld {
     const { latestTimeline, primary } = cluster
     const isLatest = primary && cluster.ids.every(id => cluster.server(id).wal.timeline <= primary.wal.timeline)
     if (!isLatest) return undefined
-    return { id: primary.id, lineage: lineageWrittenBy(primary), incarnation: primary.lifeId, latestTimeline }
+    return { id: primary.id, lineage: timelineWrittenBy(primary), incarnation: primary.lifeId, latestTimeline }
   }
 
   /**
@@ -239,11 +239,11 @@ export class SimWorld {
    * promotions may begin timelines of one number. Until a router renumbers one, neither is the older, and a standby or a token
    * speaks for both. One of them may be rebuilt before the write's answer arrives, so its log is kept.
    */
-  watchLacks(lineage: string): (writes: readonly WrittenValue[]) => boolean {
+  watchLacks(timeline: string): (writes: readonly WrittenValue[]) => boolean {
     const logs = () =>
       this.cluster.ids
         .map(id => this.cluster.server(id))
-        .filter(server => !server.recovering && lineageWrittenBy(server) === lineage)
+        .filter(server => !server.recovering && timelineWrittenBy(server) === timeline)
         .map(({ wal }) => wal)
     const has = ({ records }: Server['wal'], value: string) =>
       records.some(({ versions }) => versions.some(each => each.value === value))
@@ -277,6 +277,6 @@ export class SimWorld {
   readonly invalidated = (key: string, written: readonly WrittenValue[]): void => this.fills.invalidated(key, written)
 }
 
-function lineageWrittenBy(server: Server): string {
-  return isNumbered(server) ? numberedLineageOf(server) : lineageOf(server.system, server.epochOf(server.wal.timeline))
+function timelineWrittenBy(server: Server): string {
+  return isNumbered(server) ? numberedTimelineOf(server) : lineageOf(server.system, server.epochOf(server.wal.timeline))
 }

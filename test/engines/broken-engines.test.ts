@@ -152,7 +152,7 @@ const BROKEN: Readonly<Record<string, Broken>> = {
   'close does nothing': { engine: nodeOf(Undying), found: ['what is closed gives', 'what is closed leaves'] },
   'a signal is not heard': { engine: nodeOf(Deaf), found: ['whoever has given up'] },
   'all of every older history is taken for preserved': {
-    engine: { history: async (_, epoch) => [{ epoch: epoch - 1, includedUpTo: 1_000_000n, exact: true }] },
+    engine: { history: async (_, timelineId) => [{ epoch: timelineId - 1, includedUpTo: 1_000_000n, exact: true }] },
     found: ['what a promotion has cut off'],
   },
   'the record of older histories is not read': {

@@ -11,7 +11,7 @@ import { type Client, type ExchangeOptions, tokenExchange } from '../../src/http
 import { MAX_TOKENS } from '../../src/http/protocol/carrier.js'
 import { cookieOf, isLastingLine, TestDatabase, warningsDuring } from './fixtures.js'
 
-const at = (offset: number, lineage = '7000000000000000001/1') => Position.at(lineage, BigInt(offset))
+const at = (offset: number, timeline = '7000000000000000001/1') => Position.at(timeline, BigInt(offset))
 const written = (position: Position): History => ({ ...EMPTY_HISTORY, writes: position })
 
 function begin(options: ExchangeOptions = {}, db = new TestDatabase()) {

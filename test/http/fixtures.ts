@@ -13,7 +13,7 @@ import { isLasting } from '../../src/http/cookies/lasting-cookies.js'
 import type { HttpDatabase, HttpSession } from '../../src/http/exchange.js'
 
 export const SECRET = 'a secret for tests only'
-const LINEAGE = '7000000000000000001/1'
+const TIMELINE = '7000000000000000001/1'
 
 class TestSession extends Session implements HttpSession {
   readonly #scope: AsyncLocalStorage<TestSession>
@@ -83,7 +83,7 @@ export class TestDatabase implements HttpDatabase<TestSession> {
   /** A write of the session in scope. */
   async write(): Promise<Position> {
     this.#offset += 100n
-    const position = Position.at(LINEAGE, this.#offset)
+    const position = Position.at(TIMELINE, this.#offset)
     await this.current.wrote(position)
     return position
   }
@@ -91,7 +91,7 @@ export class TestDatabase implements HttpDatabase<TestSession> {
   /** A read of the session in scope, served by the primary: it settles a doubt. */
   readPrimary(): void {
     const { current } = this
-    current.settle(Position.at(LINEAGE, this.#offset), current.causal.doubts)
+    current.settle(Position.at(TIMELINE, this.#offset), current.causal.doubts)
   }
 
   /** What a handler tells of the session in scope. */

@@ -87,7 +87,7 @@ export function describeTokenStore(name: string, kind: TokenStoreKind): void {
         )
       })
 
-      test('is the maximum of 50 concurrent raises with two lineages', async () => {
+      test('is the maximum of 50 concurrent raises with two timelines', async () => {
         const user = newUser()
         const raised = fc.sample(position, 50)
         await Promise.all(raised.map((each, i) => stores[i % 2 === 0 ? 0 : 1].raise(user, each)))
@@ -118,7 +118,7 @@ export function describeTokenStore(name: string, kind: TokenStoreKind): void {
         expect(await stores[0].get(user)).toEqual(Position.at(NEW, 3n))
       })
 
-      test('keeps positions beyond the settled one, and those of other lineages', async () => {
+      test('keeps positions beyond the settled one, and those of other timelines', async () => {
         const user = newUser()
         await stores[0].raise(user, Position.at(OLD, FAR + 1n).join(Position.at(NEW, 5n)))
         await stores[0].raise(user, Position.at(NEW, 3n), Position.at(OLD, FAR))

@@ -32,7 +32,7 @@ export const POSITION_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/core/node/node.js',
-        find: 'return this.lineage === lineage && ',
+        find: 'return this.lineage === timeline && ',
         replace: 'return ',
       },
     ],
@@ -51,8 +51,8 @@ export const POSITION_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/core/node/node.js',
-        find: 'return this.lineage === lineage && ',
-        replace: 'return this.lineage === undefined || this.lineage === lineage && ',
+        find: 'return this.lineage === timeline && ',
+        replace: 'return this.lineage === undefined || this.lineage === timeline && ',
       },
     ],
   },
@@ -62,8 +62,8 @@ export const POSITION_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/core/cluster/cluster.js',
-        find: 'const lineage = seen.epoch === undefined ? undefined',
-        replace: 'const lineage = seen.epoch === undefined ? this.lineage',
+        find: 'const timeline = seen.epoch === undefined ? undefined',
+        replace: 'const timeline = seen.epoch === undefined ? this.lineage',
       },
     ],
     focus: { nodes: 4, faults: ['failover'] },
@@ -74,7 +74,7 @@ export const POSITION_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/core/execution/lost-write-detector.js',
-        find: '!someLineage(history, each => isLater(each, lineage))',
+        find: '!someTimeline(history, each => isLater(each, lineage))',
         replace: 'true',
       },
     ],

@@ -19,9 +19,9 @@ export const REGION_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/core/regions/own-log.js',
-        find: 'let begun = this.#begun.get(lineage);',
+        find: 'let begun = this.#begun.get(timeline);',
         replace:
-          'this.#open.add(lineage);\n        this.#clock.setTimer(() => void this.#begin(lineage), 100, { keepAlive: true });\n        return undefined;\n        let begun;',
+          'this.#open.add(timeline);\n        this.#clock.setTimer(() => void this.#begin(timeline), 100, { keepAlive: true });\n        return undefined;\n        let begun;',
       },
     ],
     focus,
@@ -43,7 +43,7 @@ export const REGION_MUTANTS: readonly Mutant[] = [
     breaks: 'what has arrived in a region counts as arrived after a failover there',
     edits: [
       { file: 'src/core/regions/arrivals.js', find: "here.offsetIn(present ?? '') !== undefined && ", replace: '' },
-      { file: 'src/core/session/causal-history.js', find: 'here.offsetIn(lineage) !== undefined', replace: 'true' },
+      { file: 'src/core/session/causal-history.js', find: 'here.offsetIn(timeline) !== undefined', replace: 'true' },
     ],
     focus,
   },

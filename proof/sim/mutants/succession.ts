@@ -9,7 +9,7 @@ export const SUCCESSION_MUTANTS: readonly Mutant[] = [
   {
     name: 'old-primary-taken',
     breaks: 'an old primary becomes the primary again when it comes back',
-    edits: [{ file: FILE, find: 'outranks(claim, inUse, nodes) &&', replace: 'claim.epoch < inUse.epoch &&' }],
+    edits: [{ file: FILE, find: 'outranks(claim, inUse, nodes) &&', replace: 'claim.timelineId < inUse.timelineId &&' }],
     focus: { faults: ['split'] },
   },
   {
@@ -48,7 +48,7 @@ export const SUCCESSION_MUTANTS: readonly Mutant[] = [
   {
     name: 'not-renumbered',
     breaks: 'of two timelines with the same number, the later one counts as the earlier one',
-    edits: [{ file: 'src/core/failover/claims.js', find: 'claim.keepsEpoch ||', replace: 'true ||' }],
+    edits: [{ file: 'src/core/failover/claims.js', find: 'claim.keepsTimelineId ||', replace: 'true ||' }],
     focus: { faults: ['failover'], world: { model: undefined } },
   },
   {

@@ -13,9 +13,9 @@ import { NodeList } from '../node/node-list.js'
 import { replayMs } from '../node/replay-lag.js'
 import { incarnationPart } from '../position/executed.js'
 import type { Ancestor, Ancestry, Verdict } from '../position/failover-verdict.js'
-import { hadApplied, isLater, lineageOf, type Observation } from '../position/lineage.js'
 import { Position, type PositionEntry } from '../position/position.js'
 import { PrimaryLog } from '../position/primary-log.js'
+import { hadApplied, isLater, lineageOf, type Observation } from '../position/timeline.js'
 
 export class ClusterPositions extends NodeList {
   /** Where the primary's log ended, and when. */
@@ -39,14 +39,14 @@ export class ClusterPositions extends NodeList {
    * Records that the primary's log had reached `offset`, by a position query that was sent at `sentAt`. Such a query
    * follows each write, for example.
    */
-  primaryAt(lineage: string, offset: bigint, sentAt: number): void {
-    this.#logOf(lineage)?.record(sentAt, offset)
-    this.numbering?.noteCommit(lineage, offset, sentAt)
+  primaryAt(timeline: string, offset: bigint, sentAt: number): void {
+    this.#logOf(timeline)?.record(sentAt, offset)
+    this.numbering?.noteCommit(timeline, offset, sentAt)
   }
 
   /** Whether the current primary writes this timeline. With GTIDs, it may write several. */
-  isWritten(lineage: string): boolean {
-    return lineage === this.lineage || (this.term !== undefined && incarnationPart(lineage) === this.term.incarnationHash)
+  isWritten(timeline: string): boolean {
+    return timeline === this.lineage || (this.term !== undefined && incarnationPart(timeline) === this.term.incarnationHash)
   }
 
   /**
@@ -76,8 +76,8 @@ export class ClusterPositions extends NodeList {
    * Whether the timeline that the primary writes now includes the write at this position (rule 4 in ARCHITECTURE.md).
    * After a failover it may not. `unknown` before the first primary was seen.
    */
-  verdict(lineage: string, offset: bigint): Verdict {
-    return (this.term ? this.numbering : this.ancestry)?.verdict(lineage, offset) ?? 'unknown'
+  verdict(timeline: string, offset: bigint): Verdict {
+    return (this.term ? this.numbering : this.ancestry)?.verdict(timeline, offset) ?? 'unknown'
   }
 
   /** Up to which offset the primary's present timeline includes the older timeline `lineage`. `undefined`: not known. */
@@ -95,11 +95,11 @@ export class ClusterPositions extends NodeList {
   declare readonly logs: undefined
 
   /**
-   * Adds older timelines that the primary's timeline `lineage` descends from, and where it branched off from each one.
+   * Adds older timelines that the primary's `timeline` descends from, and where it branched off from each one.
    * Changes nothing if the primary writes another timeline by now.
    */
-  learnAncestry(lineage: string, ancestors: readonly Ancestor[], complete: boolean): void {
-    if (this.ancestry?.lineage === lineage) this.ancestry.learn(ancestors, complete)
+  learnAncestry(timeline: string, ancestors: readonly Ancestor[], complete: boolean): void {
+    if (this.ancestry?.lineage === timeline) this.ancestry.learn(ancestors, complete)
   }
 
   /**
@@ -179,7 +179,7 @@ export class ClusterPositions extends NodeList {
     return term !== undefined && term.lineage === this.lineage ? term : undefined
   }
 
-  #logOf(lineage: string): PrimaryLog | undefined {
-    return lineage === this.lineage ? this.log : this.term?.logs.get(lineage)
+  #logOf(timeline: string): PrimaryLog | undefined {
+    return timeline === this.lineage ? this.log : this.term?.logs.get(timeline)
   }
 }

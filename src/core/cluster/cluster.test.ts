@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { answer, clusterAt, fallSilent, listen, newCluster, promote, SYSTEM, T1, T2 } from '../../../test/core/fixtures.js'
 import { StatsCollector } from '../events/stats.js'
-import { lineageOf, type Observation } from '../position/lineage.js'
+import { lineageOf, type Observation } from '../position/timeline.js'
 import type { Cluster } from './cluster.js'
 
 describe('rule 1: positions within one incarnation of a node', () => {

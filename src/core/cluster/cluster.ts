@@ -26,7 +26,7 @@
 
 import { DEFAULT_NAME, publish } from '../events/events.js'
 import type { Choice } from '../failover/choice.js'
-import { type Claim, FIRST_EPOCH, isFromBeforePromotion, type KnownBefore } from '../failover/claim.js'
+import { type Claim, FIRST_TIMELINE_ID, isFromBeforePromotion, type KnownBefore } from '../failover/claim.js'
 import { divergedStandbyProblem } from '../failover/diverged-standby.js'
 import { duplicateProblemOf, resolveDuplicates } from '../failover/duplicate-nodes.js'
 import { Succession } from '../failover/succession.js'
@@ -38,7 +38,7 @@ import type { Node, NodeConfig, NodeProblem } from '../node/node.js'
 import { differenceOf, type NodeView, type NodeViews } from '../node/node-view.js'
 import { learnLag } from '../node/replay-lag.js'
 import { Ancestry } from '../position/failover-verdict.js'
-import { lineageOf, type Observation, parseLineage } from '../position/lineage.js'
+import { lineageOf, type Observation, splitTimeline } from '../position/timeline.js'
 import { ClusterPositions } from './cluster-positions.js'
 
 export interface ClusterOptions {
@@ -165,19 +165,19 @@ export class Cluster extends ClusterPositions {
   }
 
   #recordPosition(node: Node, seen: Observation, isSameIncarnation: boolean): void {
-    const lineage = seen.epoch === undefined ? undefined : lineageOf(seen.system, seen.epoch)
+    const timeline = seen.epoch === undefined ? undefined : lineageOf(seen.system, seen.epoch)
     if (isGtidSnapshot(seen) && seen.system === this.system) {
       this.numbering ??= new GtidTracker(this.nodes, this.log)
       this.numbering.observe(node, seen)
     } else {
       node.executed = undefined
       node.origins = undefined
-      node.notePosition(lineage, seen.applied, isSameIncarnation)
+      node.notePosition(timeline, seen.applied, isSameIncarnation)
     }
-    if (seen.refusal !== undefined) node.lineage = lineage
+    if (seen.refusal !== undefined) node.lineage = timeline
 
     // After a restore or a crash, the primary's WAL may end earlier than before.
-    const isRestart = node === this.#lastPrimary && !isSameIncarnation && seen.role === 'primary' && lineage === this.lineage
+    const isRestart = node === this.#lastPrimary && !isSameIncarnation && seen.role === 'primary' && timeline === this.lineage
     if (isRestart && seen.applied !== undefined && seen.applied < (this.log.newest ?? 0n)) this.log.clear()
   }
 
@@ -294,9 +294,9 @@ export class Cluster extends ClusterPositions {
       this.nodes.some(({ decided }) => decided > this.primary!.decided)
     )
       return true
-    const epoch = lineage === undefined ? undefined : parseLineage(lineage)?.epoch
-    const isOfOthers = this.lineage !== lineage && epoch === Math.floor(parseLineage(this.lineage!)?.epoch ?? 0)
-    return isOfOthers || (epoch !== FIRST_EPOCH && observedAt - toldAt > DECISIONS_STALE_MS)
+    const timelineId = lineage === undefined ? undefined : splitTimeline(lineage)?.timelineId
+    const isOfOthers = this.lineage !== lineage && timelineId === Math.floor(splitTimeline(this.lineage!)?.timelineId ?? 0)
+    return isOfOthers || (timelineId !== FIRST_TIMELINE_ID && observedAt - toldAt > DECISIONS_STALE_MS)
   }
 
   /**
@@ -305,7 +305,7 @@ export class Cluster extends ClusterPositions {
    */
   get decision(): Decision | undefined {
     const { choice, inUse } = this.#succession
-    if (choice.action === 'renumber') return { node: choice.claim.node, number: choice.claim.decided, epoch: choice.epoch }
+    if (choice.action === 'renumber') return { node: choice.claim.node, number: choice.claim.decided, epoch: choice.timelineId }
     if (inUse === undefined || inUse.node !== this.primary || !inUse.node.usable || inUse.decided <= inUse.node.decided)
       return undefined
     return { node: inUse.node, number: inUse.decided }
@@ -318,7 +318,7 @@ export class Cluster extends ClusterPositions {
       node.decided = Math.max(node.decided, number)
       if (claim !== undefined) claim.stored = node.decided
     } else if (epoch !== undefined && claim !== undefined) {
-      claim.keepsEpoch = true
+      claim.keepsTimelineId = true
       this.#choose()
       this.changed(node)
     }
@@ -464,15 +464,15 @@ export class Cluster extends ClusterPositions {
   }
 
   /**
-   * Returns which older timelines the new primary's timeline `lineage` descends from, as far as is known. This process
+   * Returns which older timelines the new primary's `timeline` descends from, as far as is known. This process
    * may have seen the server as a standby, without a restart since. Then its timeline includes everything that it had
    * applied as a standby.
    */
-  #ancestryOf(lineage: string, seen: Observation, before: KnownBefore): Ancestry {
+  #ancestryOf(timeline: string, seen: Observation, before: KnownBefore): Ancestry {
     const known = this.ancestry
     const wasStandby = before.role === 'replica' && before.incarnation === seen.incarnation
     const witnessed = known !== undefined && wasStandby && before.lineage === known.lineage
-    if (!witnessed || before.applied === undefined) return new Ancestry(lineage)
-    return known.continuedBy(lineage, before.applied)
+    if (!witnessed || before.applied === undefined) return new Ancestry(timeline)
+    return known.continuedBy(timeline, before.applied)
   }
 }

@@ -1,7 +1,7 @@
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { answer, ids, listen, newCluster, SYSTEM, T1 } from '../../../test/core/fixtures.js'
 import type { NodeConfig } from '../node/node.js'
-import type { Observation } from '../position/lineage.js'
+import type { Observation } from '../position/timeline.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { Monitor, type MonitorOptions } from './monitor.js'
 import { WaitingRoom } from './waiting-room.js'

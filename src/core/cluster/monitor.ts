@@ -24,7 +24,7 @@
 
 import { publish } from '../events/events.js'
 import { inFlightOn, type Node } from '../node/node.js'
-import type { Observation, Probe } from '../position/lineage.js'
+import type { Observation, Probe } from '../position/timeline.js'
 import type { Clock, Timer } from '../support/clock.js'
 import { measureStandstill } from '../support/measure-standstill.js'
 import type { Cluster } from './cluster.js'

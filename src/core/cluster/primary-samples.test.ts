@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { lineageOf } from '../position/lineage.js'
+import { lineageOf } from '../position/timeline.js'
 import { systemClock } from '../support/clock.js'
 import { Cluster } from './cluster.js'
 import { PrimarySamples } from './primary-samples.js'

@@ -17,7 +17,7 @@
 
 import { isUnfit } from '../node/known-servers.js'
 import type { Node } from '../node/node.js'
-import type { Observation } from '../position/lineage.js'
+import type { Observation } from '../position/timeline.js'
 import type { Clock } from '../support/clock.js'
 import type { Cluster } from './cluster.js'
 

@@ -7,24 +7,24 @@ export interface Target {
   /** Two targets with the same key are the same. */
   readonly key: string
   /**
-   * Whether enough nodes have applied the timeline `lineage` up to `offset`. Monotonic: if an offset is reached, all
+   * Whether enough nodes have applied `timeline` up to `offset`. Monotonic: if an offset is reached, all
    * smaller offsets are reached, too.
    */
-  reached(cluster: Cluster, lineage: string, offset: bigint): boolean
+  reached(cluster: Cluster, timeline: string, offset: bigint): boolean
   /** Whether the position of this node matters. Default: that of every node. */
   includes?(node: Node): boolean
 }
 
 /** Whether the node has applied a position. False for a node that is not usable, or does not tell its position. */
-export function hasPosition(node: Node, cluster: Cluster, lineage: string, offset: bigint): boolean {
+export function hasPosition(node: Node, cluster: Cluster, timeline: string, offset: bigint): boolean {
   if (!node.usable) return false
   // The primary has everything on the timeline that it writes. The position that is remembered of it is older than that.
-  return (node === cluster.primary && cluster.isWritten(lineage)) || node.hasApplied(lineage, offset)
+  return (node === cluster.primary && cluster.isWritten(timeline)) || node.hasApplied(timeline, offset)
 }
 
 function oneOf(key: string, accepts: (node: Node, cluster: Cluster) => boolean): Target {
-  const reached = (cluster: Cluster, lineage: string, offset: bigint) =>
-    cluster.nodes.some(node => node.role === 'replica' && accepts(node, cluster) && hasPosition(node, cluster, lineage, offset))
+  const reached = (cluster: Cluster, timeline: string, offset: bigint) =>
+    cluster.nodes.some(node => node.role === 'replica' && accepts(node, cluster) && hasPosition(node, cluster, timeline, offset))
   return Object.freeze({ key, reached })
 }
 

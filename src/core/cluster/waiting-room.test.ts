@@ -16,8 +16,8 @@ function open(options?: WaitingRoomOptions, cluster: Cluster = clusterAt(1_000, 
     room,
     /** The waits that have ended: in which order, and how. */
     log,
-    enter(offset: number, budgetMs = 1_000, signal?: AbortSignal, lineage = T1): void {
-      room.wait(lineage, BigInt(offset), budgetMs, signal).then(
+    enter(offset: number, budgetMs = 1_000, signal?: AbortSignal, timeline = T1): void {
+      room.wait(timeline, BigInt(offset), budgetMs, signal).then(
         how => log.push(`${offset} ${how}`),
         reason => log.push(`${offset} ${reason}`),
       )
@@ -180,7 +180,7 @@ describe('leaving otherwise', () => {
 
   test('all waits end when the room closes', async () => {
     const { enter, room, log, expectEmpty } = open()
-    for (const lineage of [T1, T2]) for (const offset of [3, 1, 2]) enter(offset, 1_000, undefined, lineage)
+    for (const timeline of [T1, T2]) for (const offset of [3, 1, 2]) enter(offset, 1_000, undefined, timeline)
     room.close()
     await expectEmpty()
     expect(log.toSorted()).toEqual(['1', '1', '2', '2', '3', '3'].map(offset => `${offset} timed-out`))

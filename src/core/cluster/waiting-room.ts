@@ -49,7 +49,7 @@ export class WaitingRoom {
    */
   onNeeded: () => void = () => {}
   /** Called with each position that replicas should get soon. `isAwaited`: a caller waits for it. `Executor` sets this function. */
-  onWanted: (lineage: string, offset: bigint, isAwaited: boolean) => void = () => {}
+  onWanted: (timeline: string, offset: bigint, isAwaited: boolean) => void = () => {}
 
   constructor(cluster: Cluster, clock: Clock, options: WaitingRoomOptions = {}) {
     this.#cluster = cluster
@@ -72,14 +72,14 @@ export class WaitingRoom {
   }
 
   /**
-   * Waits until `target` has applied the timeline `lineage` up to `offset`, but at most `budgetMs`. Default target: any
+   * Waits until `target` has applied `timeline` up to `offset`, but at most `budgetMs`. Default target: any
    * usable replica. Rejects only when `signal` aborts. Does not check whether the offset is reached already: then the
    * wait ends with the next answer of a node.
    */
-  wait(lineage: string, offset: bigint, budgetMs: number, signal?: AbortSignal, target: Target = ANY_REPLICA): Promise<Woken> {
+  wait(timeline: string, offset: bigint, budgetMs: number, signal?: AbortSignal, target: Target = ANY_REPLICA): Promise<Woken> {
     if (signal?.aborted) return Promise.reject(signal.reason)
     if (this.#waits.size >= this.#maxWaiting || budgetMs <= 0) return Promise.resolve('timed-out')
-    this.onWanted(lineage, offset, true)
+    this.onWanted(timeline, offset, true)
     return new Promise((resolve, reject) => {
       const end = (how: Woken) => {
         leave()
@@ -89,7 +89,7 @@ export class WaitingRoom {
         leave()
         reject(signal?.reason)
       }
-      const wait: Wait = { offset, index: -1, queue: this.#queueOf(target, lineage), end }
+      const wait: Wait = { offset, index: -1, queue: this.#queueOf(target, timeline), end }
       wait.queue.heap.add(wait)
       const timer = this.#clock.setTimer(() => end('timed-out'), budgetMs, { keepAlive: true })
       const leave = () => {

@@ -37,8 +37,8 @@ export class AwaitedReplicas implements Target {
     return this.#wait.everyNode === true || this.#wait.waitsFor.includes(this.#choice.keyOf(node))
   }
 
-  reached(cluster: Cluster, lineage: string, offset: bigint): boolean {
-    return this.#everyAwaited(node => hasPosition(node, cluster, lineage, offset))
+  reached(cluster: Cluster, timeline: string, offset: bigint): boolean {
+    return this.#everyAwaited(node => hasPosition(node, cluster, timeline, offset))
   }
 
   /** The names of the replicas that have made the write wait for the whole bound. */

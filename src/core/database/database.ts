@@ -166,10 +166,10 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     router.writeQuorum = () => this.acknowledgedBy
     router.overload.warn = message => this.#log.warn(message)
     cluster.onLongWait = waitedMs => this.#warnOfRequest(describeLongWait(waitedMs, this.executor.commitWait))
-    const readHistory = async (node: Node, epoch: number) => {
+    const readHistory = async (node: Node, timelineId: number) => {
       // The node may have been removed while another one was asked.
       const target = this.#byNode.get(node)
-      return target && this.#engine.history?.(target, epoch, HISTORY_TIMEOUT_MS)
+      return target && this.#engine.history?.(target, timelineId, HISTORY_TIMEOUT_MS)
     }
     const parts = { cluster, clock, ladder, log: this.#log, monitor: this.#monitor, waitingRoom: this.#waitingRoom }
     return new Executor({

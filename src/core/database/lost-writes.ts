@@ -5,8 +5,8 @@
  */
 
 import type { Cluster } from '../cluster/cluster.js'
-import { cutOffFrom } from '../position/lineage.js'
 import type { Position } from '../position/position.js'
+import { cutOffFrom } from '../position/timeline.js'
 import type { Clock } from '../support/clock.js'
 
 /** How long sessions with lost writes are counted before a log line tells their number. Milliseconds. */
@@ -24,7 +24,7 @@ export class LostWrites {
   #dueAt = 0
   /** No further line about this failover is written before this time. */
   #quietUntil = 0
-  #lineage: string | undefined
+  #timeline: string | undefined
   #where = ''
 
   constructor(cluster: Cluster, clock: Clock, warn: (message: string) => void) {
@@ -37,12 +37,12 @@ export class LostWrites {
   add(session: object, position: Position): void {
     const { system, lineage, primary, numbering } = this.#cluster
     // A token of another system, such as a test server, tells nothing about this one.
-    const isOurs = (lineage: string) => lineage.startsWith(`${system}/`) || numbering?.keptOf(lineage) !== undefined
+    const isOurs = (timeline: string) => timeline.startsWith(`${system}/`) || numbering?.keptOf(timeline) !== undefined
     if (!position.entries.some(entry => isOurs(entry.lineage))) return
     const now = this.#clock.now()
-    if (lineage !== this.#lineage) {
+    if (lineage !== this.#timeline) {
       this.flush()
-      this.#lineage = lineage
+      this.#timeline = lineage
       this.#quietUntil = now
       this.#sessions = new WeakSet()
     }

@@ -3,7 +3,7 @@
 import type { Cluster } from '../cluster/cluster.js'
 import type { OutOfSync } from '../commit-wait/out-of-sync.js'
 import type { Node } from '../node/node.js'
-import { parseLineage, type Role } from '../position/lineage.js'
+import { type Role, splitTimeline } from '../position/timeline.js'
 
 /** What this process knows of one node. */
 export interface NodeStatus {
@@ -52,7 +52,7 @@ export function statusOf(node: Node, cluster: Cluster, now: number, ageMs: numbe
     problem: node.problem?.reason,
     region: node.region,
     balanced: node.balanced,
-    epoch: node.lineage === undefined ? undefined : parseLineage(node.lineage)?.epoch,
+    epoch: node.lineage === undefined ? undefined : splitTimeline(node.lineage)?.timelineId,
     applied: node.applied,
     behind: missing ?? (comparable ? Math.max(0, Number(newest - node.applied!)) : undefined),
     stalenessMs: cluster.stalenessMs(node, now),

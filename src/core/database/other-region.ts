@@ -1,7 +1,7 @@
 /** Connects this process to another region that takes writes, by a second `Database` with that region's servers. */
 import { DEFAULT_NAME } from '../events/events.js'
 import type { EngineNode, Lease, NodeSpec } from '../execution/engine.js'
-import { parseLineage } from '../position/lineage.js'
+import { splitTimeline } from '../position/timeline.js'
 import type { OtherRegion } from '../regions/regions.js'
 import { allWrites, EMPTY_HISTORY } from '../token/history.js'
 import type { Database } from './database.js'
@@ -29,7 +29,7 @@ export function otherRegion<L extends Lease, S extends NodeSpec, N extends Engin
     get isReachable() {
       return cluster.writable
     },
-    writes: lineage => (cluster.system === undefined ? undefined : parseLineage(lineage)?.system === cluster.system),
+    writes: timeline => (cluster.system === undefined ? undefined : splitTimeline(timeline)?.system === cluster.system),
     async whenPolled() {
       const { monitor, watched } = executor.context
       first ??= cluster.system === undefined ? monitor.refresh() : Promise.resolve()

@@ -12,8 +12,9 @@
  *
  * **Known limit.** Once the WAL has grown past an LSN, nothing shows that other records have taken its place.
  */
-import { cutOffFrom } from '../position/lineage.js'
+
 import { MAX_OFFSET, Position } from '../position/position.js'
+import { cutOffFrom } from '../position/timeline.js'
 import type { Session } from '../session/session.js'
 import { allWrites } from '../token/history.js'
 import { pollPrimary, type SettlingContext } from './settle-by-primary.js'

@@ -26,7 +26,7 @@ import type { EntryBoard } from '../commit-wait/entry.js'
 import type { RerouteReason } from '../events/events.js'
 import type { Caller } from '../fairness/fair-queue.js'
 import type { Node, NodeConfig, QuickKind } from '../node/node.js'
-import type { Observation } from '../position/lineage.js'
+import type { Observation } from '../position/timeline.js'
 import type { LogPart } from './log-part.js'
 
 /** The configuration of a node. Each engine adds its own options, such as the server's address. */

@@ -5,8 +5,8 @@
 import type { Cluster } from '../cluster/cluster.js'
 import type { Node } from '../node/node.js'
 import { lineageIn, originPart } from '../position/executed.js'
-import { parseLineage } from '../position/lineage.js'
 import type { Position, PositionEntry } from '../position/position.js'
+import { splitTimeline } from '../position/timeline.js'
 import { type Fence, fenceOf, NO_FENCE, opens } from '../routing/fence.js'
 import { isReadable } from '../routing/pick-replica.js'
 import type { Session } from '../session/session.js'
@@ -52,7 +52,7 @@ function seemsToHave(node: Node, { lineage, offset }: PositionEntry, system: str
     return [...node.executed.applied].some(([uuid, number]) => isOrigin(uuid) && number >= offset)
   }
 
-  const mayFollow = node.lineage === undefined ? parseLineage(lineage)?.system === system : node.lineage === lineage
+  const mayFollow = node.lineage === undefined ? splitTimeline(lineage)?.system === system : node.lineage === lineage
   return mayFollow && !node.balanced && (node.reported ?? -1n) >= offset
 }
 

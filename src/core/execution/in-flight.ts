@@ -59,7 +59,7 @@ export class InFlight<L extends Lease> {
   readonly #arriving = new Map<() => void, { readonly node: Node; readonly toPrimary: boolean }>()
   /** The primary as it was when it was accepted. */
   #primary: Node | undefined
-  #lineage: string | undefined
+  #timeline: string | undefined
   #incarnation: string | undefined
   /** The primary did not answer the last time. When it answers again, it may be another server. */
   #wasLost = false
@@ -160,10 +160,10 @@ export class InFlight<L extends Lease> {
     const isBack = primary.reachable && this.#wasLost
     this.#wasLost = !primary.reachable
     const isReborn = isBack && primary.incarnation !== this.#incarnation
-    if (primary === this.#primary && lineage === this.#lineage && !isReborn) return
+    if (primary === this.#primary && lineage === this.#timeline && !isReborn) return
     const isFirst = this.#primary === undefined
     this.#primary = primary
-    this.#lineage = lineage
+    this.#timeline = lineage
     this.#incarnation = primary.incarnation
     if (isFirst) return
     for (const use of this.#uses) if (use.successor === NOT_YET_KNOWN) use.successor = primary.id
@@ -208,8 +208,8 @@ export class InFlight<L extends Lease> {
 }
 
 /** Whether a connection must be cut because another server has taken over from the connection's server. */
-function isReplaced({ node, lease, movesOn }: Use<Lease>, primary: Node, lineage: string | undefined): boolean {
+function isReplaced({ node, lease, movesOn }: Use<Lease>, primary: Node, timeline: string | undefined): boolean {
   if (node !== primary) return movesOn ? !node.reachable : lease.writes !== undefined
   // The node's address leads to another server now, or the same server has restarted or was promoted.
-  return lease.writes !== undefined && (lease.writes !== lineage || lease.incarnation !== node.incarnation)
+  return lease.writes !== undefined && (lease.writes !== timeline || lease.incarnation !== node.incarnation)
 }

@@ -66,12 +66,12 @@ export class LogFlusher {
   }
 
   /** `undefined`: the position is known to be flushed, or a flush would help no replica. */
-  #primaryToFlush(lineage: string, offset: bigint): EngineNode | undefined {
+  #primaryToFlush(timeline: string, offset: bigint): EngineNode | undefined {
     const { cluster, nodes, monitor } = this.#context
-    const target = cluster.writable && lineage === cluster.lineage ? nodes.get(cluster.primary!) : undefined
+    const target = cluster.writable && timeline === cluster.lineage ? nodes.get(cluster.primary!) : undefined
     if (target?.flush === undefined || monitor.isStopped || target.isFlushed?.(offset)) return undefined
     const replicas = cluster.nodes.filter(node => node.role === 'replica' && node.usable)
-    return replicas.length === 0 || replicas.some(node => node.hasApplied(lineage, offset)) ? undefined : target
+    return replicas.length === 0 || replicas.some(node => node.hasApplied(timeline, offset)) ? undefined : target
   }
 
   #schedule(): void {

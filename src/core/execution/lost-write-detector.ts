@@ -30,21 +30,21 @@ import type { Monitor } from '../cluster/monitor.js'
 import { isOnOlderTimeline } from '../failover/diverged-standby.js'
 import type { GtidTracker } from '../gtid/gtid-tracker.js'
 import type { Node } from '../node/node.js'
-import { isLater, lineageOf, parseLineage } from '../position/lineage.js'
 import { Position } from '../position/position.js'
+import { isLater, lineageOf, splitTimeline } from '../position/timeline.js'
 import type { Session } from '../session/session.js'
 import type { Clock } from '../support/clock.js'
-import { allWrites, EMPTY_HISTORY, type History, someLineage } from '../token/history.js'
+import { allWrites, EMPTY_HISTORY, type History, someTimeline } from '../token/history.js'
 import { findCutOffWrites } from './cut-off-writes.js'
 import type { OlderEpoch } from './engine.js'
 import { type SettlingContext, settleByPrimary } from './settle-by-primary.js'
 
 /**
  * Reads a node's record of failovers, each of which began a new timeline. For each timeline before number
- * `epoch`, the record says how much of it the present one includes. Resolves to `undefined` when the record cannot be
+ * `timelineId`, the record says how much of it the present one includes. Resolves to `undefined` when the record cannot be
  * read. Never rejects.
  */
-export type HistoryReader = (node: Node, epoch: number) => Promise<readonly OlderEpoch[] | undefined>
+export type HistoryReader = (node: Node, timelineId: number) => Promise<readonly OlderEpoch[] | undefined>
 
 /** The shortest time between two attempts to read a server's record of failovers. Milliseconds. */
 const RETRY_MS = 1_000
@@ -116,13 +116,13 @@ export class LostWriteDetector {
   findLaterPrimary({ history }: { readonly history: History }): Promise<void> | undefined {
     const { lineage, numbering } = this.#cluster
     if (numbering !== undefined) return this.#findLaterGtidPrimary(history, numbering)
-    if (lineage === undefined || !someLineage(history, each => isLater(each, lineage))) return undefined
+    if (lineage === undefined || !someTimeline(history, each => isLater(each, lineage))) return undefined
     return this.#monitor.refresh()
   }
 
   #findLaterGtidPrimary(history: History, numbering: GtidTracker): Promise<void> | undefined {
     const cluster = this.#cluster
-    if (!someLineage(history, each => !cluster.isWritten(each))) return undefined
+    if (!someTimeline(history, each => !cluster.isWritten(each))) return undefined
     const position = allWrites(history).join(history.reads)
     if (!position.entries.some(entry => numbering.mayBeLater(entry))) return undefined
     const since = this.#clock.now()
@@ -146,7 +146,7 @@ export class LostWriteDetector {
 
   #prepareHistory(history: History): Promise<void> | undefined {
     const { lineage } = this.#cluster
-    if (lineage === undefined || !someLineage(history, each => each !== lineage)) return undefined
+    if (lineage === undefined || !someTimeline(history, each => each !== lineage)) return undefined
     return this.#findOut(history)
   }
 
@@ -170,12 +170,12 @@ export class LostWriteDetector {
 
   async #learn(): Promise<void> {
     const { lineage } = this.#cluster
-    const parsed = lineage === undefined ? undefined : parseLineage(lineage)
+    const parsed = lineage === undefined ? undefined : splitTimeline(lineage)
     if (lineage === undefined || parsed === undefined) return
     const now = this.#clock.now()
     if (this.#learnt?.lineage === lineage && now - this.#learnt.at < RETRY_MS) return
     for (const node of this.#sources(lineage)) {
-      const record = await this.#read(node, parsed.epoch)
+      const record = await this.#read(node, parsed.timelineId)
       if (record === undefined) continue
       const ancestors = record.map(({ epoch, includedUpTo, exact }) => ({
         lineage: lineageOf(parsed.system, epoch),
@@ -190,9 +190,9 @@ export class LostWriteDetector {
   }
 
   /** The nodes that have the record of failovers: the primary first, then a replica that follows it. */
-  #sources(lineage: string): readonly Node[] {
+  #sources(timeline: string): readonly Node[] {
     const { primary, nodes } = this.#cluster
-    const standby = nodes.find(node => node !== primary && node.usable && !node.balanced && node.lineage === lineage)
+    const standby = nodes.find(node => node !== primary && node.usable && !node.balanced && node.lineage === timeline)
     return [primary, standby].filter((node): node is Node => node?.usable === true)
   }
 }

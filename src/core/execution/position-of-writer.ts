@@ -10,20 +10,20 @@ export const LOCATE_TIMEOUT_MS = 1_000
 
 /**
  * Asks the server behind `lease` where its log ends now. That position includes every write that the server has
- * acknowledged before. Resolves to `undefined` when the server does not tell, or writes another timeline than `lineage`.
+ * acknowledged before. Resolves to `undefined` when the server does not tell, or writes another timeline than `timeline`.
  * Releases the lease.
  */
 export async function positionOfWriter<L extends Lease>(
   lease: L,
   target: EngineNode<L>,
   { clock, cluster }: { readonly clock: Clock; readonly cluster: Cluster },
-  lineage = lease.writes,
+  timeline = lease.writes,
 ): Promise<Position | undefined> {
   const cut = clock.setTimer(() => target.cut(lease), LOCATE_TIMEOUT_MS, { keepAlive: true })
   let position: Position | undefined
   try {
     const located = cluster.positionOf(await target.locate(lease))
-    if (lineage !== undefined && located?.offsetIn(lineage) !== undefined) position = located
+    if (timeline !== undefined && located?.offsetIn(timeline) !== undefined) position = located
     return position
   } finally {
     cut.cancel()

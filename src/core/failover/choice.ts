@@ -45,8 +45,8 @@ interface Chosen extends Findings {
 export type Choice =
   /** The server is the primary. */
   | (Chosen & { readonly action: 'use' })
-  /** The server is the primary once it has stored `epoch` as its timeline's number (`claims.ts`). Until then no server is. */
-  | (Chosen & { readonly action: 'renumber'; readonly epoch: number })
+  /** The server is the primary once it has stored `timelineId` as its timeline's number (`claims.ts`). Until then, none is. */
+  | (Chosen & { readonly action: 'renumber'; readonly timelineId: number })
   /** Nothing changes: the primary does not answer, or there is none, and no server may take over. */
   | (Findings & { readonly action: 'keep' })
   /** No server is the primary. */

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { answer, SYSTEM } from '../../../test/core/fixtures.js'
 import { Node } from '../node/node.js'
-import { lineageOf } from '../position/lineage.js'
+import { lineageOf } from '../position/timeline.js'
 import { choosePrimary, SILENT_AFTER } from './choose-primary.js'
 import type { Claim } from './claim.js'
 import { Claims } from './claims.js'
@@ -26,14 +26,14 @@ interface Process {
 function evidenceOf(servers: readonly Server[], { starts, hasRested, by }: Process = {}): Evidence {
   const claims = new Claims()
   const nodes = servers.map(({ writes, follows, decided = 0, unanswered = 0, observedAt = 100, record, ...ofClaim }, i) => {
-    const epoch = writes ?? follows!
-    const lineage = lineageOf(SYSTEM, epoch)
+    const timelineId = writes ?? follows!
+    const lineage = lineageOf(SYSTEM, timelineId)
     const node = new Node({ id: 'abcd'[i]! })
     Object.assign(node, { role: writes ? 'primary' : 'replica', reachable: unanswered === 0, usable: unanswered === 0 })
-    Object.assign(node, { lineage, decided, unanswered, observedAt, record: record ?? epoch })
+    Object.assign(node, { lineage, decided, unanswered, observedAt, record: record ?? timelineId })
     if (writes) {
-      const before = { at: 10 * epoch - 5, applied: 0n, lineage, incarnation: node.id, role: 'replica' } as const
-      claims.enter(node, epoch, lineage, answer('primary', 0, 10 * epoch, { decided, incarnation: node.id }), before)
+      const before = { at: 10 * timelineId - 5, applied: 0n, lineage, incarnation: node.id, role: 'replica' } as const
+      claims.enter(node, timelineId, lineage, answer('primary', 0, 10 * timelineId, { decided, incarnation: node.id }), before)
       Object.freeze(Object.assign(claims.of(node)!, ofClaim))
     }
     Object.freeze(node)

@@ -80,7 +80,7 @@ function infer(evidence: Evidence): Choice {
   const { inUse, claims } = evidence
   if (inUse === undefined) return start(evidence)
   const live = claims.all.filter(isLive)
-  const own = live.find(({ node, epoch }) => node === inUse.node && epoch >= inUse.epoch)
+  const own = live.find(({ node, timelineId }) => node === inUse.node && timelineId >= inUse.timelineId)
   const now: Running = { ...evidence, inUse, live, own, candidates: live.filter(claim => isCandidate(claim, evidence)) }
   return startAfterRest(now) ?? decision(now) ?? followed(now) ?? restart(now) ?? failover(now) ?? incumbent(now)
 }
@@ -193,8 +193,11 @@ function unlessLaterIsFollowed(choice: Choice, { claims, nodes }: Evidence): Cho
 /** LSNs of two timelines with one number cannot be told apart. So the later timeline gets a new number first. */
 function withUniqueTimeline(choice: Choice, { inUse, claims }: Evidence): Choice {
   if (choice.action !== 'use') return choice
-  const epoch = claims.newEpochFor(choice.claim, inUse !== undefined && isPromotedAfter(choice.claim, inUse) ? inUse.epoch : 0)
-  return epoch === undefined ? choice : { ...choice, action: 'renumber', epoch }
+  const timelineId = claims.newTimelineIdFor(
+    choice.claim,
+    inUse !== undefined && isPromotedAfter(choice.claim, inUse) ? inUse.timelineId : 0,
+  )
+  return timelineId === undefined ? choice : { ...choice, action: 'renumber', timelineId }
 }
 
 function useUnlessOutdated(rule: Rule, claim: Claim, evidence: Evidence): Choice {
@@ -206,7 +209,7 @@ function useUnlessOutdated(rule: Rule, claim: Claim, evidence: Evidence): Choice
 /** The newer primary that `witness` knows of, if that server answers. */
 function primaryKnownTo({ lineage, record = 0 }: Node, outdated: Claim, { claims }: Evidence): Claim | undefined {
   const others = claims.all.filter(claim => claim !== outdated && isLive(claim))
-  const isRecorded = ({ epoch }: Claim) => epoch > outdated.epoch && Math.floor(epoch) === Math.floor(record)
+  const isRecorded = ({ timelineId }: Claim) => timelineId > outdated.timelineId && Math.floor(timelineId) === Math.floor(record)
   return others.find(isRecorded) ?? others.find(claim => claim.lineage === lineage && claim.decided > outdated.decided)
 }
 

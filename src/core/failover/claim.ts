@@ -4,10 +4,10 @@
  */
 
 import type { Node } from '../node/node.js'
-import { type Observation, parseLineage } from '../position/lineage.js'
+import { type Observation, splitTimeline } from '../position/timeline.js'
 
-/** The ID (`epoch`) of a database system's first timeline. Each promotion begins a timeline with a higher ID. */
-export const FIRST_EPOCH = 1
+/** The ID (`timelineId`) of a database system's first timeline. Each promotion begins a timeline with a higher ID. */
+export const FIRST_TIMELINE_ID = 1
 
 /**
  * A decision that some server is the primary has a number, and the greatest number wins. An operator's decisions are
@@ -47,7 +47,7 @@ export interface Claim {
   /** The address at which the server answers. */
   node: Node
   /** The timeline ID. With GTIDs: the number that this process gave to the server's promotion (`gtid-claims.ts`). */
-  readonly epoch: number
+  readonly timelineId: number
   /** The timeline that the server writes. With GTIDs: the server's own name, by which replicas follow it. */
   readonly lineage: string
   /** What was known of the node before it was first seen to take writes in the timeline `lineage`. */
@@ -65,7 +65,7 @@ export interface Claim {
   /** Whether this server is a stray, and the primary's decision must still be raised above this server's. */
   isToOutbid: boolean
   /** The server has refused to store a new number for its timeline, so the timeline keeps the old one. */
-  keepsEpoch: boolean
+  keepsTimelineId: boolean
   /**
    * The number of the newest decision that this server is the primary, even if the server has not stored it yet. If
    * there is no decision, 0.
@@ -98,7 +98,7 @@ export function isPromotedAfter({ node, standbyUntil }: Claim, other: Claim): bo
  * that is not known, the result has both.
  */
 export function lastPromotedOf(claims: readonly Claim[]): readonly Claim[] {
-  const newest = claims.filter(({ epoch }) => claims.every(other => other.epoch <= epoch))
+  const newest = claims.filter(({ timelineId }) => claims.every(other => other.timelineId <= timelineId))
   return newest.filter(claim => !newest.some(other => isPromotedAfter(other, claim)))
 }
 
@@ -111,7 +111,7 @@ export function outranks(one: Claim, other: Claim, nodes: readonly Node[]): bool
   const [decidedOne, decidedOther] = [decisionFor(one, nodes), decisionFor(other, nodes)]
   if (decidedOne !== decidedOther || decidedOne === 0) return decidedOne > decidedOther
   const [isFollowedOne, isFollowedOther] = [isFollowed(one, nodes), isFollowed(other, nodes)]
-  return isFollowedOne === isFollowedOther ? one.epoch < other.epoch : isFollowedOne
+  return isFollowedOne === isFollowedOther ? one.timelineId < other.timelineId : isFollowedOne
 }
 
 /**
@@ -139,12 +139,12 @@ export function witnessAgainst(claim: Claim, nodes: readonly Node[]): Node | und
  *   that was promoted by mistake. So the record counts only if there is no decision for this server. A process that
  *   decided for this server knew of that timeline.
  */
-function provesOutdated(standby: Node, { node, epoch, decided }: Claim): boolean {
+function provesOutdated(standby: Node, { node, timelineId, decided }: Claim): boolean {
   if (operatorRankOf(decided) > operatorRankOf(standby.decided)) return false
-  const followed = standby.lineage === undefined ? undefined : parseLineage(standby.lineage)?.epoch
-  if (Math.floor(followed ?? 0) > epoch) return true
+  const followed = standby.lineage === undefined ? undefined : splitTimeline(standby.lineage)?.timelineId
+  if (Math.floor(followed ?? 0) > timelineId) return true
   if (standby.decided > decided && node.toldAt >= standby.toldAt) return true
-  return decided === 0 && Math.floor(standby.record ?? 0) > epoch
+  return decided === 0 && Math.floor(standby.record ?? 0) > timelineId
 }
 
 /**
@@ -158,7 +158,8 @@ export function followedAfter(
   nodes: readonly Node[],
   newStrays: readonly Claim[] = [],
 ): readonly Claim[] {
-  const isLater = ({ epoch, decided }: Claim) => epoch > older.epoch && operatorRankOf(decided) >= operatorRankOf(older.decided)
+  const isLater = ({ timelineId, decided }: Claim) =>
+    timelineId > older.timelineId && operatorRankOf(decided) >= operatorRankOf(older.decided)
   const followed = live.filter(claim => isLater(claim) && isFollowed(claim, nodes))
   const meant = followed.filter(claim => !claim.isStray && !newStrays.includes(claim))
   const best = meant.length > 0 ? meant : followed

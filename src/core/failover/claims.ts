@@ -21,9 +21,9 @@
  */
 
 import type { Node } from '../node/node.js'
-import { type Observation, renumbered } from '../position/lineage.js'
+import { type Observation, renumbered } from '../position/timeline.js'
 import { RecentMap } from '../support/recent-map.js'
-import { type Claim, FIRST_EPOCH, type KnownBefore } from './claim.js'
+import { type Claim, FIRST_TIMELINE_ID, type KnownBefore } from './claim.js'
 
 const MAX_INCARNATIONS = 64
 
@@ -47,27 +47,27 @@ export class Claims {
   }
 
   /**
-   * Updates the claim of a node which has answered that it takes writes. `lineage` is the name of the timeline that it
-   * writes, and `epoch` is the number of that timeline.
+   * Updates the claim of a node which has answered that it takes writes. `timeline` is the name of the timeline that it
+   * writes, and `timelineId` is the number of that timeline.
    */
-  enter(node: Node, epoch: number, lineage: string, seen: Observation, before: KnownBefore): void {
-    this.#moveTo(node, lineage, seen.incarnation)
-    this.#update(node, epoch, lineage, seen, before)
+  enter(node: Node, timelineId: number, timeline: string, seen: Observation, before: KnownBefore): void {
+    this.#moveTo(node, timeline, seen.incarnation)
+    this.#update(node, timelineId, timeline, seen, before)
     const claim = this.#byNode.get(node)!
     this.#byIncarnation.set(seen.incarnation, { claim, isFirst: this.isFirst(claim) })
   }
 
-  #moveTo(node: Node, lineage: string, incarnation: string): void {
+  #moveTo(node: Node, timeline: string, incarnation: string): void {
     const { claim, isFirst } = this.#byIncarnation.get(incarnation) ?? {}
-    if (claim?.lineage !== lineage || claim.seen.incarnation !== incarnation || this.#byNode.get(node) === claim) return
+    if (claim?.lineage !== timeline || claim.seen.incarnation !== incarnation || this.#byNode.get(node) === claim) return
     if (this.#byNode.get(claim.node) === claim) this.#byNode.delete(claim.node)
     this.withdraw(node)
     claim.node = node
     this.#byNode.set(node, claim)
-    if (isFirst) this.#firstWith.set(claim.epoch, node)
+    if (isFirst) this.#firstWith.set(claim.timelineId, node)
   }
 
-  #update(node: Node, epoch: number, lineage: string, seen: Observation, before: KnownBefore): void {
+  #update(node: Node, timelineId: number, lineage: string, seen: Observation, before: KnownBefore): void {
     const known = this.#byNode.get(node)
     const { receivedAt, incarnation } = seen
     const { decided = known?.stored ?? 0 } = seen
@@ -80,11 +80,11 @@ export class Claims {
       known.decided = Math.max(known.decided, decided)
       return
     }
-    if (isRebuilt) this.#firstWith.set(epoch, undefined)
-    else if (!this.#firstWith.has(epoch)) this.#firstWith.set(epoch, node)
+    if (isRebuilt) this.#firstWith.set(timelineId, undefined)
+    else if (!this.#firstWith.has(timelineId)) this.#firstWith.set(timelineId, node)
     this.#byNode.set(node, {
       node,
-      epoch,
+      timelineId,
       lineage,
       seen,
       before,
@@ -93,7 +93,7 @@ export class Claims {
       restartedAt: Number.NEGATIVE_INFINITY,
       isStray: false,
       isToOutbid: false,
-      keepsEpoch: seen.executed !== undefined,
+      keepsTimelineId: seen.executed !== undefined,
       decided,
       stored: decided,
     })
@@ -106,23 +106,23 @@ export class Claims {
     if (node.role === 'replica') this.#byIncarnation.delete(node.incarnation!)
     // If it takes writes again with the same number, it has been rebuilt: a mere promotion would give it a later
     // number.
-    if (claim !== undefined && this.isFirst(claim)) this.#firstWith.set(claim.epoch, undefined)
+    if (claim !== undefined && this.isFirst(claim)) this.#firstWith.set(claim.timelineId, undefined)
   }
 
   /** The node has left the cluster. */
   forget(node: Node): void {
     this.#byNode.delete(node)
-    for (const [epoch, first] of this.#firstWith) {
+    for (const [timelineId, first] of this.#firstWith) {
       if (first !== node) continue
       // The node may join again with the same timeline, unless another server has that number by then.
-      if (this.all.some(claim => claim.epoch === epoch)) this.#firstWith.set(epoch, undefined)
-      else this.#firstWith.delete(epoch)
+      if (this.all.some(claim => claim.timelineId === timelineId)) this.#firstWith.set(timelineId, undefined)
+      else this.#firstWith.delete(timelineId)
     }
   }
 
   /** Whether this server was the first that was seen to write a timeline with this number. */
-  isFirst({ node, epoch }: Claim): boolean {
-    return this.#firstWith.get(epoch) === node
+  isFirst({ node, timelineId }: Claim): boolean {
+    return this.#firstWith.get(timelineId) === node
   }
 
   /**
@@ -130,11 +130,11 @@ export class Claims {
    * or if its number is not above `after`, the number of the previous primary's timeline. The server is not used as
    * the primary before it has stored the new number. `undefined`: the timeline keeps its number.
    */
-  newEpochFor(claim: Claim, after: number): number | undefined {
-    let { epoch } = claim
-    if (epoch === FIRST_EPOCH || claim.keepsEpoch || (this.isFirst(claim) && epoch > after)) return undefined
-    while (this.#firstWith.has(epoch) || epoch <= after) epoch = renumbered(epoch)
-    return epoch
+  newTimelineIdFor(claim: Claim, after: number): number | undefined {
+    let { timelineId } = claim
+    if (timelineId === FIRST_TIMELINE_ID || claim.keepsTimelineId || (this.isFirst(claim) && timelineId > after)) return undefined
+    while (this.#firstWith.has(timelineId) || timelineId <= after) timelineId = renumbered(timelineId)
+    return timelineId
   }
 }
 

@@ -12,8 +12,8 @@
 
 import type { Node, NodeProblem } from '../node/node.js'
 import type { Verdict } from '../position/failover-verdict.js'
-import { isLater } from '../position/lineage.js'
 import { readableTimeline } from '../position/readable-position.js'
+import { isLater } from '../position/timeline.js'
 
 /** A standby that can follow the new primary does so within this time after a failover. Milliseconds. */
 export const GRACE_MS = 30_000
@@ -21,7 +21,7 @@ export const GRACE_MS = 30_000
 /** The timeline that the primary writes. */
 export interface PresentTimeline {
   readonly lineage: string | undefined
-  verdict(lineage: string, offset: bigint): Verdict
+  verdict(timeline: string, offset: bigint): Verdict
 }
 
 /** Whether the node is a standby whose timeline is older than the one that the primary writes (`present`). */

@@ -1,13 +1,13 @@
 /** The input of `choosePrimary`, and the comparisons of a promoted server with the primary in use. */
 
 import type { Node } from '../node/node.js'
-import { type Claim, FIRST_EPOCH, isPromotedAfter, operatorRankOf } from './claim.js'
+import { type Claim, FIRST_TIMELINE_ID, isPromotedAfter, operatorRankOf } from './claim.js'
 import type { Claims } from './claims.js'
 
 export interface Evidence {
   readonly nodes: readonly Node[]
   /** The servers that took writes at their last answer. */
-  readonly claims: Pick<Claims, 'all' | 'isFirst' | 'newEpochFor'>
+  readonly claims: Pick<Claims, 'all' | 'isFirst' | 'newTimelineIdFor'>
   /** The *primary in use*: the server that this process has used until now, even if it does not answer. */
   readonly inUse: Claim | undefined
   /** The choice of an authority or of the operator. */
@@ -19,9 +19,9 @@ export interface Evidence {
 /** Whether the server was promoted after the primary in use, and is not known to be a stray. */
 export function isNewer(claim: Claim, { inUse, claims }: Evidence): boolean {
   if (inUse === undefined || claim.node === inUse.node || claim.isStray) return false
-  if (claim.epoch > inUse.epoch) return true
+  if (claim.timelineId > inUse.timelineId) return true
   // Two promotions may give their timelines the same number. The first timeline began without a promotion.
-  if (claim.epoch === FIRST_EPOCH || Math.floor(claim.epoch) !== Math.floor(inUse.epoch)) return false
+  if (claim.timelineId === FIRST_TIMELINE_ID || Math.floor(claim.timelineId) !== Math.floor(inUse.timelineId)) return false
   return !claims.isFirst(claim) || isPromotedAfter(claim, inUse)
 }
 
@@ -48,5 +48,5 @@ export function isOperatorsChoice({ decided }: Claim, { inUse }: Evidence): bool
 
 /** The servers with a later timeline than `chosen`, for which no newer decision speaks. */
 export function passedOverBy(chosen: Claim, { claims }: Evidence): readonly Claim[] {
-  return claims.all.filter(({ epoch, decided }) => epoch > chosen.epoch && decided <= chosen.decided)
+  return claims.all.filter(({ timelineId, decided }) => timelineId > chosen.timelineId && decided <= chosen.decided)
 }

@@ -7,7 +7,7 @@
 
 import { type GtidSnapshot, numberIn } from '../gtid/term.js'
 import type { Node } from '../node/node.js'
-import { type Claim, FIRST_EPOCH, isFollowed, type KnownBefore, standbysOf } from './claim.js'
+import { type Claim, FIRST_TIMELINE_ID, isFollowed, type KnownBefore, standbysOf } from './claim.js'
 
 /**
  * Whether a server that takes writes was promoted since it was last seen. `known`: its earlier claim. `inUse`: that of the
@@ -50,8 +50,8 @@ export function standbyOfUnreachableSource(claim: Claim, nodes: readonly Node[])
  * - A server that shares no source UUID with the configured primary. It belongs to another cluster.
  */
 export function soleCommitter(writers: readonly Claim[]): Claim | undefined {
-  const isIdle = ({ seen: { executed }, epoch }: Claim) =>
-    epoch === FIRST_EPOCH && executed?.own.every(uuid => numberIn(executed.highest, uuid) === 0n) === true
+  const isIdle = ({ seen: { executed }, timelineId }: Claim) =>
+    timelineId === FIRST_TIMELINE_ID && executed?.own.every(uuid => numberIn(executed.highest, uuid) === 0n) === true
   const known = [...(writers.find(({ node }) => node.definesCluster)?.seen.executed?.highest.keys() ?? [])]
   const isOfOtherCluster = ({ seen: { executed } }: Claim) => known.length > 0 && !known.some(uuid => executed?.highest.has(uuid))
   const committers = writers.filter(claim => claim.node.definesCluster || !(isIdle(claim) || isOfOtherCluster(claim)))

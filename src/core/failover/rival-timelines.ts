@@ -14,7 +14,7 @@
  */
 
 import type { Node, NodeProblem } from '../node/node.js'
-import { type Claim, FIRST_EPOCH } from './claim.js'
+import { type Claim, FIRST_TIMELINE_ID } from './claim.js'
 
 export class RivalTimelines {
   /** The server that was chosen last, even if it is no longer the primary. The cluster's positions name its timeline. */
@@ -39,7 +39,7 @@ export class RivalTimelines {
     const own = this.#own
     this.#isWriting = false
     // No promotion begins the first timeline. Servers with GTIDs are compared by `replica-gtids.ts`.
-    if (own === undefined || own.epoch === FIRST_EPOCH || own.seen.executed !== undefined) return
+    if (own === undefined || own.timelineId === FIRST_TIMELINE_ID || own.seen.executed !== undefined) return
     for (const claim of nodes.map(claimOf)) {
       if (claim === own || claim?.lineage !== own.lineage) continue
       this.#isWriting = true
@@ -57,7 +57,7 @@ export class RivalTimelines {
       return undefined
     if (own.stored <= rival.stored && (!this.#isWriting || this.#earlier.includes(node.incarnation))) return undefined
     return {
-      reason: `may follow ${rival.node.id}, whose timeline has the same number (${own.epoch}) as the primary's. If this persists, rebuild it as a standby of the primary.`,
+      reason: `may follow ${rival.node.id}, whose timeline has the same number (${own.timelineId}) as the primary's. If this persists, rebuild it as a standby of the primary.`,
     }
   }
 }

@@ -10,12 +10,12 @@
 
 import type { GtidSnapshot } from '../gtid/term.js'
 import type { Node } from '../node/node.js'
-import type { Observation } from '../position/lineage.js'
+import type { Observation } from '../position/timeline.js'
 import type { Choice } from './choice.js'
 import { choosePrimary } from './choose-primary.js'
 import {
   type Claim,
-  FIRST_EPOCH,
+  FIRST_TIMELINE_ID,
   isFollowed,
   isLive,
   type KnownBefore,
@@ -43,7 +43,7 @@ export class Succession implements Evidence {
   choice: Choice = { action: 'keep', rule: 'start' }
   readonly #strays: Stray[] = []
   /** The number that this process gave to the last promotion of a server with GTIDs. */
-  #lastEpoch = FIRST_EPOCH
+  #lastTimelineId = FIRST_TIMELINE_ID
 
   /** `nodes`: the cluster's own list, which changes with it. */
   constructor(nodes: readonly Node[]) {
@@ -66,14 +66,14 @@ export class Succession implements Evidence {
   claimWithGtids(node: Node, seen: GtidSnapshot, before: KnownBefore): void {
     const isNew = isPromoted(seen, before, this.claims.of(node), this.inUse)
     if (isNew) this.claims.withdraw(node)
-    this.claims.enter(node, isNew ? ++this.#lastEpoch : FIRST_EPOCH, seen.executed.server, seen, before)
+    this.claims.enter(node, isNew ? ++this.#lastTimelineId : FIRST_TIMELINE_ID, seen.executed.server, seen, before)
     // No server stores the operator's decision, so a standby cannot have replicated it.
     if (isNew) this.claims.of(node)!.decided = this.inUse?.decided ?? 0
   }
 
-  /** Records the answer of a node that takes writes, on the timeline with the name `lineage` and the number `epoch`. */
-  claim(node: Node, epoch: number, lineage: string, seen: Observation, before: KnownBefore): void {
-    this.claims.enter(node, epoch, lineage, seen, before)
+  /** Records the answer of a node that takes writes, on the timeline with the name `timeline` and the number `timelineId`. */
+  claim(node: Node, timelineId: number, timeline: string, seen: Observation, before: KnownBefore): void {
+    this.claims.enter(node, timelineId, timeline, seen, before)
   }
 
   /** Records the answer of a node that takes no writes. */

@@ -22,9 +22,9 @@
  */
 
 import type { Node, NodeProblem } from '../node/node.js'
-import type { Observation } from '../position/lineage.js'
+import type { Observation } from '../position/timeline.js'
 import { SILENT_AFTER } from './choose-primary.js'
-import { FIRST_EPOCH } from './claim.js'
+import { FIRST_TIMELINE_ID } from './claim.js'
 
 /** What {@link SystemCheck} needs to know of its cluster. */
 export interface Members {
@@ -130,7 +130,8 @@ export class SystemCheck {
   #awaitedPrimary(node: Node, { role, epoch, executed, decided = node.decided }: Observation): Node | undefined {
     const { nodes, appointed } = this.#members
     const isChosen = node === appointed || decided > 0
-    if (this.#hasConfiguredAnswered || role !== 'primary' || (epoch ?? FIRST_EPOCH) > FIRST_EPOCH || isChosen) return undefined
+    if (this.#hasConfiguredAnswered || role !== 'primary' || (epoch ?? FIRST_TIMELINE_ID) > FIRST_TIMELINE_ID || isChosen)
+      return undefined
     // A server with commits of another one has been a replica.
     if (executed !== undefined && [...executed.highest.keys()].some(uuid => !executed.own.includes(uuid))) return undefined
     return nodes.find(({ definesCluster }) => definesCluster)

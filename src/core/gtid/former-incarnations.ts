@@ -14,7 +14,7 @@
  */
 import { incarnationPart } from '../position/executed.js'
 import type { Verdict } from '../position/failover-verdict.js'
-import type { Vector } from '../position/lineage.js'
+import type { Vector } from '../position/timeline.js'
 import { RecentMap } from '../support/recent-map.js'
 import { numberIn, type Term } from './term.js'
 
@@ -50,26 +50,26 @@ export class FormerIncarnations {
     }
   }
 
-  /** Records that the primary was polled after this process received a position in `lineage`. */
-  confirm(lineage: string, term: Term): void {
-    const incarnationHash = incarnationPart(lineage)
-    if (incarnationHash !== undefined && incarnationHash !== term.incarnationHash && term.uuids.has(term.renamed(lineage)))
+  /** Records that the primary was polled after this process received a position in `timeline`. */
+  confirm(timeline: string, term: Term): void {
+    const incarnationHash = incarnationPart(timeline)
+    if (incarnationHash !== undefined && incarnationHash !== term.incarnationHash && term.uuids.has(term.renamed(timeline)))
       this.#add(incarnationHash)
   }
 
   /** Up to which number the primary has the commits of a former incarnation's lineage. `undefined`: not known. */
-  keptOf(lineage: string, term: Term): bigint | undefined {
-    const limits = this.#limits.get(incarnationPart(lineage) ?? '')
+  keptOf(timeline: string, term: Term): bigint | undefined {
+    const limits = this.#limits.get(incarnationPart(timeline) ?? '')
     if (limits === undefined) return undefined
-    const uuid = term.uuids.get(term.renamed(lineage))
+    const uuid = term.uuids.get(term.renamed(timeline))
     return uuid === undefined ? 0n : least(term.keptOf(uuid), limits.get(uuid))
   }
 
-  verdict(lineage: string, offset: bigint, term: Term): Verdict {
-    const incarnationHash = incarnationPart(lineage)
+  verdict(timeline: string, offset: bigint, term: Term): Verdict {
+    const incarnationHash = incarnationPart(timeline)
     if (incarnationHash === term.incarnationHash) return 'preserved'
     if (incarnationHash === undefined) return 'foreign'
-    const kept = this.keptOf(lineage, term)
+    const kept = this.keptOf(timeline, term)
     if (kept === undefined) return 'unknown'
     return offset <= kept ? 'preserved' : 'possibly-lost'
   }

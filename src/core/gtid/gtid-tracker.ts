@@ -35,9 +35,9 @@
 import type { Node } from '../node/node.js'
 import { incarnationPart, lineageIn, writesOf } from '../position/executed.js'
 import type { Verdict } from '../position/failover-verdict.js'
-import type { Executed } from '../position/lineage.js'
 import { Position, type PositionEntry } from '../position/position.js'
 import type { PrimaryLog } from '../position/primary-log.js'
+import type { Executed } from '../position/timeline.js'
 import { RecentMap } from '../support/recent-map.js'
 import { FormerIncarnations } from './former-incarnations.js'
 import { HiddenGaps } from './hidden-gaps.js'
@@ -114,9 +114,9 @@ export class GtidTracker {
    * have every new commit. A commit shows the reset before any poll does: its GTID is below one that the primary already
    * had. The primary's next snapshot then decides.
    */
-  noteCommit(lineage: string, offset: bigint, sentAt: number): void {
+  noteCommit(timeline: string, offset: bigint, sentAt: number): void {
     const { term } = this
-    const uuid = term?.uuids.get(lineage)
+    const uuid = term?.uuids.get(timeline)
     if (uuid === undefined || !term!.isOwn(uuid)) return
     const { executed, receivedAt } = term!.last
     if (receivedAt > sentAt || offset >= numberIn(executed.applied, uuid)) return
@@ -147,8 +147,8 @@ export class GtidTracker {
     return this.#suspectsReset || this.#nodes.some(node => node.role === 'replica' && this.#replicas.get(node)?.awaitsPrimary)
   }
 
-  verdict(lineage: string, offset: bigint): Verdict {
-    return this.term === undefined ? 'unknown' : this.#former.verdict(lineage, offset, this.term)
+  verdict(timeline: string, offset: bigint): Verdict {
+    return this.term === undefined ? 'unknown' : this.#former.verdict(timeline, offset, this.term)
   }
 
   /**
@@ -168,8 +168,8 @@ export class GtidTracker {
   }
 
   /** Up to which number the primary has the commits of an earlier lineage. `undefined`: not known. */
-  keptOf(lineage: string): bigint | undefined {
-    return this.term && this.#former.keptOf(lineage, this.term)
+  keptOf(timeline: string): bigint | undefined {
+    return this.term && this.#former.keptOf(timeline, this.term)
   }
 
   /** Records that all nodes were polled at `since` or later. This process must have received `position` before `since`. */
@@ -222,7 +222,7 @@ export class GtidTracker {
   appliedBy({ applied }: Executed): Position {
     const { logs, uuids } = this.term!
     let position = Position.zero
-    for (const lineage of logs.keys()) position = position.join(Position.at(lineage, numberIn(applied, uuids.get(lineage)!)))
+    for (const timeline of logs.keys()) position = position.join(Position.at(timeline, numberIn(applied, uuids.get(timeline)!)))
     return position
   }
 
@@ -244,8 +244,8 @@ export class GtidTracker {
   freshAt({ applied }: Executed): number | undefined {
     const { logs, uuids } = this.term!
     let earliest = Number.POSITIVE_INFINITY
-    for (const [lineage, log] of logs) {
-      const time = log.lastTimeAtOrBefore(numberIn(applied, uuids.get(lineage)!))
+    for (const [timeline, log] of logs) {
+      const time = log.lastTimeAtOrBefore(numberIn(applied, uuids.get(timeline)!))
       if (time === undefined) return undefined
       earliest = Math.min(earliest, time)
     }
@@ -257,8 +257,8 @@ export class GtidTracker {
     const { term } = this
     if (term === undefined) return undefined
     let missing = 0n
-    for (const [lineage, uuid] of term.uuids) {
-      const newest = term.logs.get(lineage)?.newest ?? numberIn(term.last.executed.applied, uuid)
+    for (const [timeline, uuid] of term.uuids) {
+      const newest = term.logs.get(timeline)?.newest ?? numberIn(term.last.executed.applied, uuid)
       if (newest > numberIn(applied, uuid)) missing += newest - numberIn(applied, uuid)
     }
     return Number(missing)

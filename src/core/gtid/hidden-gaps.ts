@@ -15,7 +15,7 @@
  */
 
 import type { Node } from '../node/node.js'
-import type { Vector } from '../position/lineage.js'
+import type { Vector } from '../position/timeline.js'
 import { RecentMap } from '../support/recent-map.js'
 import { type GtidSnapshot, numberIn } from './term.js'
 

@@ -17,7 +17,7 @@
  * 4. If the primary has lost GTIDs of its own, a replica with those GTIDs may have the old commits or the new ones. The
  *    replica is trusted only if it was seen without the old ones.
  */
-import type { Executed, Vector } from '../position/lineage.js'
+import type { Executed, Vector } from '../position/timeline.js'
 import { type GtidSnapshot, hasLostGtids, numberIn, type Term } from './term.js'
 
 /** GTIDs of one source UUID that the replica has, and the primary lacked. */

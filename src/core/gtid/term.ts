@@ -5,9 +5,9 @@
  * During a term, only the primary's *own* source UUIDs get new GTIDs. The primary has *inherited* the other source UUIDs.
  */
 import { incarnationPart, lineageIn, originPart } from '../position/executed.js'
-import type { Executed, Observation, Vector } from '../position/lineage.js'
 import { Position } from '../position/position.js'
 import { PrimaryLog } from '../position/primary-log.js'
+import type { Executed, Observation, Vector } from '../position/timeline.js'
 
 /** A server's answer to the position query, with its GTID set. */
 export type GtidSnapshot = Observation & { readonly executed: Executed }
@@ -44,7 +44,7 @@ export class Term {
   readonly logs = new Map<string, PrimaryLog>()
   /** The primary's own source UUIDs that had greater transaction numbers before. The primary uses those GTIDs a second time. */
   readonly reusedUuids: readonly string[]
-  readonly #lineages = new Map<string, string>()
+  readonly #timelines = new Map<string, string>()
 
   /** `log`: for the usual source UUID. `most`: the greatest number that each source UUID is known to have reached. */
   constructor(first: GtidSnapshot, before: GtidSnapshot | undefined, log: PrimaryLog, most: Vector) {
@@ -64,17 +64,17 @@ export class Term {
     this.last = snapshot
     for (const uuid of highest.keys()) this.lineageOf(uuid)
     for (const uuid of own) {
-      const lineage = this.lineageOf(uuid)
-      if (!this.logs.has(lineage)) this.logs.set(lineage, new PrimaryLog())
-      this.logs.get(lineage)!.record(snapshot.sentAt, numberIn(highest, uuid))
+      const timeline = this.lineageOf(uuid)
+      if (!this.logs.has(timeline)) this.logs.set(timeline, new PrimaryLog())
+      this.logs.get(timeline)!.record(snapshot.sentAt, numberIn(highest, uuid))
     }
   }
 
   /** The primary's newest known position in its own source UUIDs. */
   get reached(): Position {
     let position = Position.zero
-    for (const [lineage, { newest }] of this.logs)
-      if (newest !== undefined) position = position.join(Position.at(lineage, newest))
+    for (const [timeline, { newest }] of this.logs)
+      if (newest !== undefined) position = position.join(Position.at(timeline, newest))
     return position
   }
 
@@ -84,18 +84,18 @@ export class Term {
 
   /** The lineage that names this source UUID in this term. */
   lineageOf(uuid: string): string {
-    let lineage = this.#lineages.get(uuid)
-    if (lineage === undefined) {
-      lineage = lineageIn(uuid, this.first.incarnation)
-      this.#lineages.set(uuid, lineage)
-      this.uuids.set(lineage, uuid)
+    let timeline = this.#timelines.get(uuid)
+    if (timeline === undefined) {
+      timeline = lineageIn(uuid, this.first.incarnation)
+      this.#timelines.set(uuid, timeline)
+      this.uuids.set(timeline, uuid)
     }
-    return lineage
+    return timeline
   }
 
-  /** Returns this term's lineage for the source UUID of `lineage`, which may be of any incarnation. */
-  renamed(lineage: string): string {
-    return `${originPart(lineage)}.${this.incarnationHash}`
+  /** Returns this term's lineage for the source UUID of `timeline`, which may be of any incarnation. */
+  renamed(timeline: string): string {
+    return `${originPart(timeline)}.${this.incarnationHash}`
   }
 
   /** Up to which transaction number the primary has this source UUID's commits from *earlier* terms. */

@@ -187,8 +187,8 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
     return this.#queries.fetch().then(latest => {
       if (latest === undefined) return onPrimary(own, cluster.writable ? 'uncertain' : 'no-primary')
       // A failover has happened meanwhile. The session's position must stay in the fence, or its loss would not be told.
-      const isOfOther = (lineage: string) =>
-        lineage !== latest.lineage && !(cluster.isWritten(lineage) && cluster.isWritten(latest.lineage))
+      const isOfOther = (timeline: string) =>
+        timeline !== latest.lineage && !(cluster.isWritten(timeline) && cluster.isWritten(latest.lineage))
       if (positionOf(own)?.entries.some(({ lineage }) => isOfOther(lineage))) return onPrimary(own, 'uncertain')
       const marks = this.#queries.log?.marksFor(latest)
       const tables = marks && read.tables?.()

@@ -6,7 +6,7 @@
 import type { EngineNode, LatestAnswer, Lease } from '../execution/engine.js'
 import type { ExecutionContext } from '../execution/execution-context.js'
 import type { Node } from '../node/node.js'
-import type { Observation } from '../position/lineage.js'
+import type { Observation } from '../position/timeline.js'
 import type { FencePosition } from '../routing/fence.js'
 import { TableMarks } from './table-marks.js'
 

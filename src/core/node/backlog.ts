@@ -7,8 +7,9 @@
  *
  * Time in which nobody watched is no evidence: the primary may have been quiet until a moment ago.
  */
-import type { Observation } from '../position/lineage.js'
+
 import type { PrimaryLog } from '../position/primary-log.js'
+import type { Observation } from '../position/timeline.js'
 import { LAG_DEFAULTS } from './lag-limits.js'
 
 /** The lag assumed for a replica that has stopped at an unknown time. */

@@ -1,5 +1,5 @@
 /** The servers that have answered at one address: their roles, and how far each is behind. A balanced address has several. */
-import type { Observation, Role } from '../position/lineage.js'
+import type { Observation, Role } from '../position/timeline.js'
 import { RecentMap } from '../support/recent-map.js'
 import { Backlog, type Progress } from './backlog.js'
 

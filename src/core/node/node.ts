@@ -19,7 +19,7 @@
  * 4. `node-view.ts`: whether a table's name means the same on a replica as on the primary.
  */
 
-import type { Executed, Role } from '../position/lineage.js'
+import type { Executed, Role } from '../position/timeline.js'
 import { KnownServers } from './known-servers.js'
 import type { NodeViews } from './node-view.js'
 import { ReadTimes } from './read-times.js'
@@ -166,26 +166,26 @@ export class Node {
    * Records the position from the node's latest response, or `undefined` if it contained none. `isSameIncarnation`: the node
    * has neither restarted nor changed its role since its previous response.
    */
-  notePosition(lineage: string | undefined, applied: bigint | undefined, isSameIncarnation: boolean): void {
+  notePosition(timeline: string | undefined, applied: bigint | undefined, isSameIncarnation: boolean): void {
     this.reported = applied
     if (this.balanced) {
       // The next connection may reach another server, so nothing is remembered.
       this.lineage = this.applied = undefined
-    } else if (lineage === undefined || applied === undefined) {
+    } else if (timeline === undefined || applied === undefined) {
       // Unknown means not caught up. But until the node restarts its position only grows, so a proven position stays
       // proven.
       if (!isSameIncarnation) this.lineage = this.applied = undefined
-    } else if (!isSameIncarnation || this.lineage !== lineage || this.applied === undefined || this.applied < applied) {
-      this.lineage = lineage
+    } else if (!isSameIncarnation || this.lineage !== timeline || this.applied === undefined || this.applied < applied) {
+      this.lineage = timeline
       this.applied = applied
     }
   }
 
-  /** Whether it is *proven* that the node has applied the timeline `lineage` up to `offset` (rule 1 in ARCHITECTURE.md). */
-  hasApplied(lineage: string, offset: bigint): boolean {
-    const uuid = this.origins?.get(lineage)
+  /** Whether it is *proven* that the node has applied `timeline` up to `offset` (rule 1 in ARCHITECTURE.md). */
+  hasApplied(timeline: string, offset: bigint): boolean {
+    const uuid = this.origins?.get(timeline)
     if (uuid !== undefined) return (this.executed!.applied.get(uuid) ?? 0n) >= offset
-    return this.lineage === lineage && this.applied !== undefined && this.applied >= offset
+    return this.lineage === timeline && this.applied !== undefined && this.applied >= offset
   }
 
   /** @deprecated Use `role === 'replica'`. */

@@ -6,14 +6,14 @@
  *
  * **The danger.** A server that has lost its last commits gives their GTIDs to new ones. So a GTID does not name one write.
  *
- * **The rule.** A server loses commits only when it restarts. So a `lineage` is a source UUID *in one incarnation of a
+ * **The rule.** A server loses commits only when it restarts. So a timeline is a source UUID *in one incarnation of a
  * primary*. The same GTID in a later incarnation is another position, and `gtid/term.ts` decides whether it is the same write.
  */
 import { createHash } from 'node:crypto'
 import { RecentMap } from '../support/recent-map.js'
-import { lineageOf, type Observation, ORIGIN_CHARACTERS } from './lineage.js'
+import { lineageOf, type Observation, ORIGIN_CHARACTERS } from './timeline.js'
 
-export { type Executed, incarnationPart, type Vector } from './lineage.js'
+export { type Executed, incarnationPart, type Vector } from './timeline.js'
 
 const INCARNATION_CHARACTERS = 6
 const hashes = new RecentMap<string, string>(4_096)
@@ -33,8 +33,8 @@ export function lineageIn(origin: string, incarnation: string): string {
 }
 
 /** The part of a lineage's name that stands for the source UUID. */
-export function originPart(lineage: string): string {
-  return lineage.slice(0, ORIGIN_CHARACTERS)
+export function originPart(timeline: string): string {
+  return timeline.slice(0, ORIGIN_CHARACTERS)
 }
 
 /** The timeline that a server writes, according to its observation: the value of `Lease.writes`. `undefined` on a replica. */

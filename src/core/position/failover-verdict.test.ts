@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { answer, clusterAt, promote, SYSTEM, T1, T2 } from '../../../test/core/fixtures.js'
 import { type Ancestor, Ancestry } from './failover-verdict.js'
-import { lineageOf } from './lineage.js'
+import { lineageOf } from './timeline.js'
 
 const T3 = lineageOf(SYSTEM, 3)
 const exactly = (lineage: string, includedUpTo: bigint): Ancestor => ({ lineage, includedUpTo, exact: true })

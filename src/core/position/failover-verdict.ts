@@ -6,7 +6,7 @@
  * the offset at which it branched off from each older one (PostgreSQL: the timeline history file). Writes up to that
  * offset were kept.
  */
-import { cutOffFrom, isLater, parseLineage } from './lineage.js'
+import { cutOffFrom, isLater, splitTimeline } from './timeline.js'
 
 /** Whether the cluster's current timeline contains the write at a position. */
 export type Verdict =
@@ -41,8 +41,8 @@ export class Ancestry {
    */
   complete: boolean
 
-  constructor(lineage: string, ancestors: readonly Ancestor[] = [], complete = false) {
-    this.lineage = lineage
+  constructor(timeline: string, ancestors: readonly Ancestor[] = [], complete = false) {
+    this.lineage = timeline
     this.complete = complete
     for (const ancestor of ancestors) this.#ancestors.set(ancestor.lineage, ancestor)
   }
@@ -79,19 +79,19 @@ export class Ancestry {
     return new Ancestry(promoted, [...kept, { lineage: this.lineage, includedUpTo: applied, exact: false }])
   }
 
-  /** Where the present history branched off from the older history `lineage`. `undefined`: that history is not listed. */
-  ancestor(lineage: string): Ancestor | undefined {
-    return this.#ancestors.get(lineage)
+  /** Where the present history branched off from the older `timeline`. `undefined`: that history is not listed. */
+  ancestor(timeline: string): Ancestor | undefined {
+    return this.#ancestors.get(timeline)
   }
 
-  /** Decides whether the present history contains the write at `offset` of the history `lineage`. */
-  verdict(lineage: string, offset: bigint): Verdict {
-    if (lineage === this.lineage) return 'preserved'
-    if (parseLineage(lineage)?.system !== parseLineage(this.lineage)?.system) return 'foreign'
-    if (lineage === cutOffFrom(this.lineage)) return 'possibly-lost'
+  /** Decides whether the present history contains the write at `offset` of `timeline`. */
+  verdict(timeline: string, offset: bigint): Verdict {
+    if (timeline === this.lineage) return 'preserved'
+    if (splitTimeline(timeline)?.system !== splitTimeline(this.lineage)?.system) return 'foreign'
+    if (timeline === cutOffFrom(this.lineage)) return 'possibly-lost'
     // The record of a history lists only histories that began before it.
-    if (isLater(lineage, this.lineage)) return 'unknown'
-    const ancestor = this.#ancestors.get(lineage)
+    if (isLater(timeline, this.lineage)) return 'unknown'
+    const ancestor = this.#ancestors.get(timeline)
     if (ancestor === undefined) return this.complete ? 'foreign' : 'unknown'
     if (offset <= ancestor.includedUpTo) return 'preserved'
     return ancestor.exact ? 'possibly-lost' : 'unknown'

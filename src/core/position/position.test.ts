@@ -38,11 +38,11 @@ describe('the order', () => {
     expect(seen).toEqual(new Set(['before', 'equal', 'after', 'incomparable']))
   })
 
-  test('agrees with comparing each lineage by itself', () => {
+  test('agrees with comparing each timeline separately', () => {
     check(
       fc.property(position, position, (a, b) => {
         const mine = contents(a)
-        expect(a.includes(b)).toBe([...contents(b)].every(([lineage, offset]) => (mine.get(lineage) ?? -1n) >= offset))
+        expect(a.includes(b)).toBe([...contents(b)].every(([timeline, offset]) => (mine.get(timeline) ?? -1n) >= offset))
       }),
     )
   })
@@ -68,7 +68,7 @@ describe('the order', () => {
     expect(Position.at('a', 0n).compare(Position.zero)).toBe('after')
   })
 
-  test('positions of different lineages are incomparable, whatever their offsets', () => {
+  test('positions of different timelines are incomparable, whatever their offsets', () => {
     expect(Position.at('7/1', 1n).compare(Position.at('7/2', MAX))).toBe('incomparable')
     expect(Position.at('7/2', MAX).includes(Position.at('7/1', 1n))).toBe(false)
   })
@@ -108,12 +108,12 @@ describe('the join', () => {
     )
   })
 
-  test('keeps entries sorted, has one per lineage, and does not change its operands', () => {
+  test('keeps entries sorted, has one per timeline, and does not change its operands', () => {
     check(
       fc.property(position, position, (a, b) => {
         const before = [a.toString(), b.toString()]
-        const lineages = a.join(b).entries.map(e => e.lineage)
-        expect(lineages).toEqual([...new Set(lineages)].sort())
+        const timelines = a.join(b).entries.map(e => e.lineage)
+        expect(timelines).toEqual([...new Set(timelines)].sort())
         expect([a.toString(), b.toString()]).toEqual(before)
       }),
     )
@@ -178,9 +178,9 @@ describe('Position.sharedBy', () => {
       fc.property(fc.array(small, { minLength: 1, maxLength: 4 }), fc.nat(3), (positions, n) => {
         const count = (n % positions.length) + 1
         const shared = Position.sharedBy(count, positions)
-        for (const lineage of ['a', 'b', 'c']) {
-          const having = (offset: bigint) => positions.filter(each => each.includes(Position.at(lineage, offset))).length
-          const offset = shared.offsetIn(lineage)
+        for (const timeline of ['a', 'b', 'c']) {
+          const having = (offset: bigint) => positions.filter(each => each.includes(Position.at(timeline, offset))).length
+          const offset = shared.offsetIn(timeline)
           if (offset !== undefined) expect(having(offset)).toBeGreaterThanOrEqual(count)
           expect(having((offset ?? -1n) + 1n)).toBeLessThan(count)
         }

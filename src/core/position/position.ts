@@ -18,7 +18,7 @@
  * **Example.** Ann writes at LSN 90 of timeline 1. A standby is promoted at LSN 80, and timeline 2 reaches LSN 100.
  * That is a greater number, but it does not include her write.
  *
- * **Read in this order:** this file, `lineage.ts`, `failover-verdict.ts`, and `executed.ts` for GTID sets.
+ * **Read in this order:** this file, `timeline.ts`, `failover-verdict.ts`, and `executed.ts` for GTID sets.
  */
 
 /** The result of comparing two positions. `incomparable`: each contains something that the other lacks. */
@@ -26,14 +26,14 @@ export type Ordering = 'before' | 'equal' | 'after' | 'incomparable'
 
 /** An offset on one timeline. */
 export interface PositionEntry {
-  /** The name of a log with totally ordered offsets; at most {@link MAX_LINEAGE_BYTES} bytes of UTF-8. */
+  /** The name of a log with totally ordered offsets; at most {@link MAX_TIMELINE_BYTES} bytes of UTF-8. */
   readonly lineage: string
   /** Unsigned 64-bit offset in the log. */
   readonly offset: bigint
 }
 
 /** The longest name of a lineage that a token can carry, in bytes of UTF-8. */
-export const MAX_LINEAGE_BYTES = 48
+export const MAX_TIMELINE_BYTES = 48
 /** An offset that means: an unknown place in this log. No replica reaches it, since it is greater than every real offset. */
 export const MAX_OFFSET = 0xffff_ffff_ffff_ffffn
 

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
 import { lineageIn } from './executed.js'
-import { lineageOf } from './lineage.js'
 import { MAX_OFFSET, Position } from './position.js'
 import { readablePosition } from './readable-position.js'
+import { lineageOf } from './timeline.js'
 
 const timeline = (id: number, system = '7725432731323357623') => lineageOf(system, id)
 const gtids = lineageIn('3e11fa47-71ca-11e1-9e33-c80aa9429562', 'first start')

@@ -1,7 +1,7 @@
 /** Formats positions for people. Events, JSON and the fields of errors keep the exact form of `Position.toString()`. */
 
-import { incarnationPart, parseLineage } from './lineage.js'
 import { MAX_OFFSET } from './position.js'
+import { incarnationPart, splitTimeline } from './timeline.js'
 
 /** Formats an LSN as PostgreSQL does, such as `16/B374D848`. */
 export function formatLsn(lsn: bigint): string {
@@ -18,21 +18,21 @@ export function readablePosition(text: string): string {
 }
 
 /** Returns `timeline 2` for the name of a PostgreSQL timeline, and `undefined` for any other name. */
-export function readableTimeline(lineage: string): string | undefined {
-  const timeline = parseLineage(lineage)
-  return timeline !== undefined && /^\d+$/.test(timeline.system) ? `timeline ${timeline.epoch}` : undefined
+export function readableTimeline(timeline: string): string | undefined {
+  const parsed = splitTimeline(timeline)
+  return parsed !== undefined && /^\d+$/.test(parsed.system) ? `timeline ${parsed.timelineId}` : undefined
 }
 
 function readableEntry(entry: string): string | undefined {
-  const [, lineage, digits] = /^(\S+)@(\d+)$/.exec(entry) ?? []
-  if (lineage === undefined || digits === undefined) return undefined
+  const [, timeline, digits] = /^(\S+)@(\d+)$/.exec(entry) ?? []
+  if (timeline === undefined || digits === undefined) return undefined
 
   const offset = BigInt(digits)
   const isUnknown = offset === MAX_OFFSET
-  const timeline = readableTimeline(lineage)
-  if (timeline !== undefined) return `${isUnknown ? 'an unknown LSN' : formatLsn(offset)}, ${timeline}`
+  const label = readableTimeline(timeline)
+  if (label !== undefined) return `${isUnknown ? 'an unknown LSN' : formatLsn(offset)}, ${label}`
 
   // A position holds only a hash of the GTID's source, which would mean nothing to the reader.
-  if (incarnationPart(lineage) !== undefined) return isUnknown ? 'an unknown GTID' : `GTID number ${offset}`
+  if (incarnationPart(timeline) !== undefined) return isUnknown ? 'an unknown GTID' : `GTID number ${offset}`
   return undefined
 }

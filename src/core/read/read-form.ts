@@ -1,8 +1,8 @@
 /** Decides whether a read also asks the server for its position, and records the answers in the session. */
 import type { Cluster } from '../cluster/cluster.js'
 import type { Node } from '../node/node.js'
-import { hadApplied, type Observation } from '../position/lineage.js'
 import { Position } from '../position/position.js'
+import { hadApplied, type Observation } from '../position/timeline.js'
 import { entriesOf, type Fence } from '../routing/fence.js'
 import type { Session } from '../session/session.js'
 

@@ -56,8 +56,8 @@ export class Arrivals {
    * `remote`, and nothing has come from there since.
    */
   standsStill(remote: Position): boolean {
-    const isStill = (lineage: string) =>
-      this.#inVain.has(lineage) && this.#inVain.get(lineage) === this.#arrived.offsetIn(lineage)
+    const isStill = (timeline: string) =>
+      this.#inVain.has(timeline) && this.#inVain.get(timeline) === this.#arrived.offsetIn(timeline)
     return remote.without(this.#arrived).entries.some(({ lineage }) => isStill(lineage))
   }
 

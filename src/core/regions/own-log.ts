@@ -45,12 +45,12 @@ export class OwnLog {
    * history before that. Returns `undefined` when the row is there already. Otherwise the promise settles when the row
    * has been written, or could not be.
    */
-  begin(lineage: string): Promise<void> | undefined {
-    if (this.#open.has(lineage)) return undefined
-    let begun = this.#begun.get(lineage)
+  begin(timeline: string): Promise<void> | undefined {
+    if (this.#open.has(timeline)) return undefined
+    let begun = this.#begun.get(timeline)
     if (begun === undefined) {
-      begun = this.#begin(lineage).finally(() => this.#begun.delete(lineage))
-      this.#begun.set(lineage, begun)
+      begun = this.#begin(timeline).finally(() => this.#begun.delete(timeline))
+      this.#begun.set(timeline, begun)
     }
     return begun
   }
@@ -87,13 +87,13 @@ export class OwnLog {
    * **The remaining risk:** the row is written later, after other writes. After a failover, another region
    * may skip those writes (`region-rows.ts` says why), but get the row. It then counts the skipped writes as arrived.
    */
-  async #begin(lineage: string): Promise<void> {
-    const begun = await settleWithin(this.#clock, BEGIN_TIMEOUT_MS, () => this.#rows.begin(lineage))
+  async #begin(timeline: string): Promise<void> {
+    const begun = await settleWithin(this.#clock, BEGIN_TIMEOUT_MS, () => this.#rows.begin(timeline))
     if ('cause' in begun) {
-      this.#withoutFirstRow.add(lineage)
+      this.#withoutFirstRow.add(timeline)
       this.#warn(unrecordedWarning(begun.cause), begun.cause)
     }
-    this.#open.add(lineage)
+    this.#open.add(timeline)
   }
 
   /**

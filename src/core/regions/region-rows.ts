@@ -38,13 +38,13 @@ export function arrivedOf(logs: readonly PositionEntry[], history: History): Arr
 /** Access to the table of positions, on this region's primary. */
 export interface RegionRows {
   /** Writes the first row of a history of this region. Does nothing if there is one. */
-  begin(lineage: string): Promise<void>
+  begin(timeline: string): Promise<void>
   /**
    * Writes a row with the region's present position, unless a row has `offset` or a later position already. Resolves to
-   * the last row's position. If the region no longer writes the history `lineage`, it writes no row, and resolves to
+   * the last row's position. If the region no longer writes `timeline`, it writes no row, and resolves to
    * `offset`.
    */
-  mark(lineage: string, offset: bigint): Promise<bigint | undefined>
+  mark(timeline: string, offset: bigint): Promise<bigint | undefined>
   /** Asks which writes of other regions have arrived here. */
   arrived(): Promise<Arrived>
 }

@@ -28,7 +28,7 @@ test('of two concurrent requests with monotonic reads, the slower one does not t
         isReachable: true,
         session: () => session,
         whenPolled: async () => {},
-        writes: lineage => !lineage.startsWith(SYSTEM),
+        writes: timeline => !timeline.startsWith(SYSTEM),
         locate: async () => {
           await new Promise<void>(resolve => clock.setTimer(resolve, delays.shift()!))
           return { position: Position.at('us/1', 900n), lost: Position.zero }
@@ -93,7 +93,7 @@ test('a token from a region that could not query this one makes the session quer
         isReachable: true,
         session: () => new Session(context, undefined, {}),
         whenPolled: async () => {},
-        writes: lineage => lineage === 'us/1',
+        writes: timeline => timeline === 'us/1',
         locate: async () => ({ position: there, lost: Position.zero }),
       },
     ],

@@ -32,12 +32,12 @@
  * servers' settings (docs/advanced/regions.md) can prevent that.
  */
 import type { Cluster } from '../cluster/cluster.js'
-import { parseLineage } from '../position/lineage.js'
 import { Position, type PositionEntry } from '../position/position.js'
+import { splitTimeline } from '../position/timeline.js'
 import { type HeardFromRemote, SOMEWHERE } from '../session/causal-history.js'
 import type { Session, SessionOptions, Tokens } from '../session/session.js'
 import type { Clock } from '../support/clock.js'
-import { allWrites, EMPTY_HISTORY, type History, someLineage } from '../token/history.js'
+import { allWrites, EMPTY_HISTORY, type History, someTimeline } from '../token/history.js'
 import { Arrivals } from './arrivals.js'
 import { OwnLog } from './own-log.js'
 import type { RegionRows } from './region-rows.js'
@@ -51,8 +51,8 @@ export interface OtherRegion {
   readonly isReachable: boolean
   /** Waits until the region has answered once, or has failed to. Needed only after a start or an idle time. */
   whenPolled(): Promise<void>
-  /** Whether `lineage` is a history of that region. `undefined`: not known, since no server there has answered yet. */
-  writes(lineage: string): boolean | undefined
+  /** Whether `timeline` is a history of that region. `undefined`: not known, since no server there has answered yet. */
+  writes(timeline: string): boolean | undefined
   /**
    * Finds a position in that region's log that includes the user's writes there, also after a failover. `written`:
    * the user's known positions there. `isUnsure`: the user may have written more, so the result is the region's
@@ -155,14 +155,15 @@ export class Regions {
     const missing = this.#missing(session)
     if (missing === undefined || missing.isUnsure) return []
     const { others } = this.#options
-    const mayWrite = (other: OtherRegion, lineage: string) => other.writes(lineage) ?? !others.some(each => each.writes(lineage))
+    const mayWrite = (other: OtherRegion, timeline: string) =>
+      other.writes(timeline) ?? !others.some(each => each.writes(timeline))
     return others.filter(other => missing.remote.entries.some(({ lineage }) => mayWrite(other, lineage)))
   }
 
   #missing(session: Session): Missing | undefined {
     const { cluster, others } = this.#options
     // Most users never travel. For them, no position needs to be parsed.
-    if (!session.causal.isUnsureOfRemote && !someLineage(session.history, each => each !== cluster.lineage)) return undefined
+    if (!session.causal.isUnsureOfRemote && !someTimeline(session.history, each => each !== cluster.lineage)) return undefined
     const remote = remoteIn(session.history, cluster.system)
     const isUnsure =
       session.causal.isUnsureOfRemote || (session.guarantee === 'monotonic-reads' && hasReadRemote(session, cluster.system))
@@ -279,5 +280,5 @@ function hasReadRemote({ history }: Session, system: string | undefined): boolea
 }
 
 function isRemoteRegion({ lineage }: PositionEntry, system: string | undefined): boolean {
-  return system !== undefined && parseLineage(lineage)?.system !== system
+  return system !== undefined && splitTimeline(lineage)?.system !== system
 }

@@ -5,7 +5,7 @@ import { EMPTY_HISTORY, type History, UNCERTAIN_HISTORY } from '../token/history
 import { type Fence, fenceOf, isLeftMeanwhile, isReplaced } from './fence.js'
 
 const wrote = (writes: Position, other: Partial<History> = {}): History => ({ ...EMPTY_HISTORY, writes, ...other })
-const at = (lineage: string, offset: bigint) => Position.at(lineage, offset)
+const at = (timeline: string, offset: bigint) => Position.at(timeline, offset)
 
 test('a session that has done nothing has no fence', () => {
   expect(fenceOf(EMPTY_HISTORY, 'read-your-writes', clusterAt(10, 10))).toEqual({ kind: 'none' })

@@ -7,8 +7,8 @@
 import type { Cluster } from '../cluster/cluster.js'
 import type { Node } from '../node/node.js'
 import type { Verdict } from '../position/failover-verdict.js'
-import { isLater } from '../position/lineage.js'
 import { Position, type PositionEntry } from '../position/position.js'
+import { isLater } from '../position/timeline.js'
 import type { Guarantee } from '../token/history.js'
 import { type History, neededBy } from '../token/history.js'
 import type { ScopeId } from '../token/scope.js'
@@ -97,11 +97,11 @@ export function fenceOf(history: History, guarantee: Guarantee, cluster: Cluster
 }
 
 /**
- * Whether `lineage` is the log history that the primary writes now. Before a primary is known, every history counts
+ * Whether `timeline` is the log history that the primary writes now. Before a primary is known, every history counts
  * as the present one.
  */
-export function isPresent(lineage: string, cluster: Cluster): boolean {
-  return cluster.lineage === undefined || cluster.isWritten(lineage)
+export function isPresent(timeline: string, cluster: Cluster): boolean {
+  return cluster.lineage === undefined || cluster.isWritten(timeline)
 }
 
 /**

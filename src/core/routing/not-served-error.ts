@@ -1,9 +1,9 @@
 /** The error of a read that no rung of its ladder could serve. */
 
 import type { Cluster } from '../cluster/cluster.js'
-import { isLater } from '../position/lineage.js'
 import { Position } from '../position/position.js'
 import { readablePosition } from '../position/readable-position.js'
+import { isLater } from '../position/timeline.js'
 import { TidemarkError } from '../support/errors.js'
 import { entriesOf, type Fence } from './fence.js'
 import { usesPrimary } from './primary.js'

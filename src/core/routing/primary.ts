@@ -21,7 +21,7 @@
 
 import { hasFairShare } from '../fairness/fair-queue.js'
 import type { Node } from '../node/node.js'
-import { isLater } from '../position/lineage.js'
+import { isLater } from '../position/timeline.js'
 import { MAX_TIMER_MS, number } from '../support/kinds.js'
 import { checkOptions, type Kinds } from '../support/options.js'
 import type { Rung, Situation, Step } from './ladder.js'

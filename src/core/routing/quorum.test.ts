@@ -190,7 +190,7 @@ describe('which nodes are queried', () => {
 
 describe('which nodes have a write', () => {
   const { target } = quorum()
-  const has = (cluster: Cluster, offset: number, lineage = T1) => target.reached(cluster, lineage, BigInt(offset))
+  const has = (cluster: Cluster, offset: number, timeline = T1) => target.reached(cluster, timeline, BigInt(offset))
 
   test('the primary, and each node that is proven to have applied it', () => {
     expect(has(clusterAt(100, 50, 60), 55)).toBe(true)

@@ -83,8 +83,8 @@ export function quorum(size: number | 'majority' = 'majority', options: QuorumOp
     acknowledgedBy: sizeOf,
     target: {
       key: name,
-      reached(cluster, lineage, offset) {
-        const having = cluster.nodes.filter(node => hasPosition(node, cluster, lineage, offset))
+      reached(cluster, timeline, offset) {
+        const having = cluster.nodes.filter(node => hasPosition(node, cluster, timeline, offset))
         return having.length >= sizeOf(cluster.nodes.length)
       },
     },

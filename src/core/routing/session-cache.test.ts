@@ -4,7 +4,7 @@ import { Position } from '../position/position.js'
 import type { CacheEntry } from './ladder.js'
 import { SessionCaches } from './session-cache.js'
 
-const at = (offset: number, lineage = T1) => Position.at(lineage, BigInt(offset))
+const at = (offset: number, timeline = T1) => Position.at(timeline, BigInt(offset))
 const entry = (n: number, position = at(n)): CacheEntry => ({ rows: [{ n }], position, storedAt: 0 })
 const shown = (caches: SessionCaches, author: string | object, key: string) => caches.get(author, key)?.rows[0]?.n
 

@@ -70,8 +70,8 @@ export function sessionCache(options: SessionCacheOptions = {}): Rung {
 
 /** Whether the cluster's present history contains the whole position. */
 function isPreserved(position: Position, cluster: Cluster): boolean {
-  const isPart = (lineage: string, offset: bigint) =>
-    isPresent(lineage, cluster) || cluster.verdict(lineage, offset) === 'preserved'
+  const isPart = (timeline: string, offset: bigint) =>
+    isPresent(timeline, cluster) || cluster.verdict(timeline, offset) === 'preserved'
   return position.entries.every(({ lineage, offset }) => isPart(lineage, offset))
 }
 

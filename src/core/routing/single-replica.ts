@@ -28,7 +28,7 @@ function restrictTo(id: string, rung: Rung): Rung {
 export function replicaTarget(id: string): Target {
   return {
     key: `on ${id}`,
-    reached: (cluster, lineage, offset) =>
-      cluster.nodes.some(node => node.id === id && hasPosition(node, cluster, lineage, offset)),
+    reached: (cluster, timeline, offset) =>
+      cluster.nodes.some(node => node.id === id && hasPosition(node, cluster, timeline, offset)),
   }
 }

@@ -120,9 +120,9 @@ function targetOf(where: string): Target {
   if (where === 'any') return ANY_REPLICA
   return {
     key: `on ${where}`,
-    reached(cluster, lineage, offset) {
+    reached(cluster, timeline, offset) {
       const nodes = nodesNamed(where, cluster)
-      return nodes.length > 0 && nodes.every(node => hasPosition(node, cluster, lineage, offset))
+      return nodes.length > 0 && nodes.every(node => hasPosition(node, cluster, timeline, offset))
     },
   }
 }

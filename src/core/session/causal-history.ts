@@ -17,7 +17,7 @@ import {
   joinHistories,
   mapHistory,
   sameHistory,
-  someLineage,
+  someTimeline,
   UNCERTAIN_HISTORY,
 } from '../token/history.js'
 import type { ScopeId } from '../token/scope.js'
@@ -140,12 +140,14 @@ export class CausalHistory {
   }
 
   /**
-   * Whether what {@link arrived} has said holds for a server that writes the history `lineage`. After a failover
+   * Whether what {@link arrived} has said holds for a server that writes `timeline`. After a failover
    * in this region, the new primary may lack rows of other regions for a moment.
    */
-  hasArrivedIn(lineage: string | undefined): boolean {
+  hasArrivedIn(timeline: string | undefined): boolean {
     const here = this.#arrived?.here
-    return here === undefined || here.isZero || this.lacksAbroad || lineage === undefined || here.offsetIn(lineage) !== undefined
+    return (
+      here === undefined || here.isZero || this.lacksAbroad || timeline === undefined || here.offsetIn(timeline) !== undefined
+    )
   }
 
   /**
@@ -177,7 +179,7 @@ export class CausalHistory {
   joinAsOf(at: number | undefined, history: History, isInDoubt = history.uncertain): void {
     if (!includesHistory(this.history, history)) this.grewAt = at
     const joined = joinHistories(this.history, history)
-    const isNew = lineageCount(joined) > lineageCount(this.history)
+    const isNew = timelineCount(joined) > timelineCount(this.history)
     if (history.uncertain || isNew || isHidden(history, joined)) this.#doubts++
     this.isInDoubt ||= isInDoubt
     this.history = joined
@@ -225,17 +227,17 @@ export class CausalHistory {
 
   /**
    * Records a read that may have shown data newer than every known position. So only the primary is certain
-   * not to show an older state next time. `lineage` names the log of the server that was read. A failover may end
+   * not to show an older state next time. `timeline` names the log of the server that was read. A failover may end
    * that log before the session has asked the primary. Then the shown data may be lost, and the user must be told.
    */
-  sawUnbounded(lineage: string | undefined): void {
-    const reads = lineage === undefined ? Position.zero : Position.at(lineage, MAX_OFFSET)
+  sawUnbounded(timeline: string | undefined): void {
+    const reads = timeline === undefined ? Position.zero : Position.at(timeline, MAX_OFFSET)
     this.join({ ...UNCERTAIN_HISTORY, reads })
   }
 
   /**
    * Makes the session uncertain: a write may have happened, and its position is not known. The next read
-   * then asks the primary for its position. `lineage` names the log of the server that got the write, if that is
+   * then asks the primary for its position. `timeline` names the log of the server that got the write, if that is
    * known.
    *
    * - If the write was acknowledged, the session remembers that it is somewhere in that log. A failover may end the
@@ -244,9 +246,9 @@ export class CausalHistory {
    *   use an older primary. That primary lacks the write. So its answer must not make the session certain again, and
    *   it must not take the session's writes.
    */
-  doubt(lineage?: string, acknowledged = false): void {
-    if (lineage === undefined) this.join(UNCERTAIN_HISTORY)
-    else this.join({ ...UNCERTAIN_HISTORY, writes: Position.at(lineage, acknowledged ? MAX_OFFSET : 0n) })
+  doubt(timeline?: string, acknowledged = false): void {
+    if (timeline === undefined) this.join(UNCERTAIN_HISTORY)
+    else this.join({ ...UNCERTAIN_HISTORY, writes: Position.at(timeline, acknowledged ? MAX_OFFSET : 0n) })
   }
 
   /**
@@ -290,7 +292,7 @@ export class CausalHistory {
    */
   migrate(cluster: Cluster): void {
     const { lineage } = cluster
-    if (lineage === undefined || !someLineage(this.history, each => each !== lineage)) return
+    if (lineage === undefined || !someTimeline(this.history, each => each !== lineage)) return
     this.history = mapHistory(this.history, position => translate(position, cluster))
   }
 
@@ -330,6 +332,6 @@ function beyond(position: Position, other: Position): Position {
   return Position.of(position.entries.filter(({ lineage, offset }) => offset > (other.offsetIn(lineage) ?? -1n)))
 }
 
-function lineageCount(history: History): number {
+function timelineCount(history: History): number {
   return allWrites(history).entries.length + history.reads.entries.length
 }

@@ -9,7 +9,7 @@ import { Session, type SessionContext, type SessionOptions, type Tokens } from '
 import { StoredPositions } from './stored-positions.js'
 import { memoryTokenStore, type TokenStore } from './token-store.js'
 
-const at = (offset: number, lineage = T1) => Position.at(lineage, BigInt(offset))
+const at = (offset: number, timeline = T1) => Position.at(timeline, BigInt(offset))
 
 function bench(store?: TokenStore) {
   const clock = new VirtualClock()

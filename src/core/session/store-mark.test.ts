@@ -25,7 +25,7 @@ function bench() {
     read: async () => ({ version: '1', isOver: true, writer: '', floor: undefined }),
     async saveFloor() {},
   }
-  const cluster = { primary: undefined, lineage: 'a', writable: true, isWritten: (lineage: string) => lineage === 'a' }
+  const cluster = { primary: undefined, lineage: 'a', writable: true, isWritten: (timeline: string) => timeline === 'a' }
   const mark = { row, clock, cluster, log, latestPosition: async () => at(9) }
   const stored = new StoredPositions(store, clock, 100, { log, mark })
 

@@ -18,7 +18,9 @@ const clock = new VirtualClock()
 const codec = new TokenCodec({ secret: SECRET, clock })
 
 const lineage = fc.oneof(
-  fc.tuple(fc.bigInt(0n, MAX + 5n), fc.integer({ min: 0, max: 2 ** 32 + 5 })).map(([system, epoch]) => `${system}/${epoch}`),
+  fc
+    .tuple(fc.bigInt(0n, MAX + 5n), fc.integer({ min: 0, max: 2 ** 32 + 5 }))
+    .map(([system, timelineId]) => `${system}/${timelineId}`),
   fc.string({ unit: 'binary', maxLength: 30 }),
   fc.string({ maxLength: 60 }),
   fc.constantFrom(T1, T2, '', '01/1', '1/01', '\ufeffmark', '\ud800', 'ü'.repeat(24), 'ü'.repeat(25), 'x'.repeat(300)),
@@ -51,7 +53,7 @@ function signed(body: Uint8Array): string {
 const bodyOf = (token: string) => bytesOf(token).subarray(0, -SIGNATURE_BYTES)
 
 describe('round trip', () => {
-  test('a history in up to two ordinary lineages returns unchanged', () => {
+  test('a history in up to two ordinary timelines returns unchanged', () => {
     const ordinary = fc
       .array(fc.record({ lineage: fc.constantFrom(T1, T2, 'eu'), offset: fc.bigInt(0n, MAX) }), { maxLength: 3 })
       .map(entries => Position.of(entries))
@@ -85,26 +87,26 @@ describe('round trip', () => {
   })
 
   test.each([
-    ['a fifth lineage', Array.from({ length: 5 }, (_, i) => `7/${i}`)],
+    ['a fifth timeline', Array.from({ length: 5 }, (_, i) => `7/${i}`)],
     ['a name that is longer than the layout allows', ['x'.repeat(49)]],
     ['a name that is much longer', ['x'.repeat(5_000)]],
     ['a name that UTF-8 cannot carry', ['\ud800']],
     ['names that do not fit together', Array.from({ length: 4 }, (_, i) => `${i}`.repeat(48))],
-  ])('%s makes the token uncertain', (_, lineages) => {
-    const writes = Position.of(lineages.map(each => ({ lineage: each, offset: 1n })))
+  ])('%s makes the token uncertain', (_, timelines) => {
+    const writes = Position.of(timelines.map(each => ({ lineage: each, offset: 1n })))
     const back = codec.decode(codec.encode({ ...EMPTY_HISTORY, writes }))
     // Four of the histories are still named, if their names fit: see `overflow.test.ts`.
-    const named = lineages.length === 5 ? lineages.slice(1).map(each => ({ lineage: each, offset: MAX })) : []
+    const named = timelines.length === 5 ? timelines.slice(1).map(each => ({ lineage: each, offset: MAX })) : []
     expect(sameHistory(back, { ...UNCERTAIN_HISTORY, writes: Position.of(named) })).toBe(true)
   })
 
-  test('four lineages in writes and reads fit, bound to a user', () => {
+  test('four timelines in writes and reads fit, bound to a user', () => {
     const writes = Position.of(Array.from({ length: 4 }, (_, i) => ({ lineage: `${MAX}/${i}`, offset: MAX })))
     const history = { writes, reads: writes, uncertain: false }
     expect(sameHistory(codec.decode(codec.encode(history, { boundTo: 'u' }), { boundTo: 'u' }), history)).toBe(true)
   })
 
-  test("a lineage's name keeps a byte order mark at its beginning", () => {
+  test("a timeline's name keeps a byte order mark at its beginning", () => {
     expect(codec.decode(codec.encode(wrote(1n, '\ufeffa'))).writes.offsetIn('\ufeffa')).toBe(1n)
   })
 
@@ -452,8 +454,8 @@ describe('secretOrRandom', () => {
 
 test('marks that do not fit become part of the writes', () => {
   const codec = new TokenCodec({ secret: SECRET })
-  const lineages = ['1', '2', '3', '4'].map(epoch => `7000000000000000001/${epoch}`)
-  const position = Position.of(lineages.map((lineage, i) => ({ lineage, offset: BigInt(i + 1) })))
+  const timelines = ['1', '2', '3', '4'].map(timelineId => `7000000000000000001/${timelineId}`)
+  const position = Position.of(timelines.map((lineage, i) => ({ lineage, offset: BigInt(i + 1) })))
   const marks = new Map(Array.from({ length: 8 }, (_, scope) => [scope, position] as const))
   const history = { writes: Position.zero, marks, reads: position, uncertain: false }
   const back = codec.decode(codec.encode(history))

@@ -175,7 +175,7 @@ export function mapHistory(history: History, change: (position: Position) => Pos
  * Whether any position of the session's writes and reads belongs to a lineage for which `test` returns true. A lineage
  * names one log, from one failover to the next.
  */
-export function someLineage({ writes, marks, reads }: History, test: (lineage: string) => boolean): boolean {
+export function someTimeline({ writes, marks, reads }: History, test: (timeline: string) => boolean): boolean {
   const has = (position: Position) => position.entries.some(entry => test(entry.lineage))
   if (has(writes) || has(reads)) return true
   if (marks !== undefined) for (const mark of marks.values()) if (has(mark)) return true

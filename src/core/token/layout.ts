@@ -20,8 +20,9 @@
  * A reader that finds an unknown flag or section must treat the session as *uncertain*, which sends its next read to the
  * primary. If it ignored them, it could ignore a write that the session must see.
  */
-import { parseLineage } from '../position/lineage.js'
-import { MAX_LINEAGE_BYTES, Position, type PositionEntry } from '../position/position.js'
+
+import { MAX_TIMELINE_BYTES, Position, type PositionEntry } from '../position/position.js'
+import { splitTimeline } from '../position/timeline.js'
 import { TidemarkError } from '../support/errors.js'
 import { RecentMap } from '../support/recent-map.js'
 import { allWrites, type History, UNCERTAIN_HISTORY, withMarks } from './history.js'
@@ -40,7 +41,7 @@ export const MAX_TOKEN_BYTES = (MAX_TOKEN_LENGTH / 4) * 3
  * says "uncertain" instead, and the next read tells of a possible loss (`overflow.ts`). Only several failovers within one
  * session lead to that.
  */
-const MAX_EPOCHS = 4
+const MAX_TIMELINES_PER_SYSTEM = 4
 /**
  * The greatest number of lineages in a token. A lineage is one history of one region's log. With more, or if the token
  * would get too long, it says "uncertain" instead, which sends the next read to the primary.
@@ -48,7 +49,7 @@ const MAX_EPOCHS = 4
  * Usually the length is the limit: with lineage names as PostgreSQL has them, writes in 6 regions fit, or in 4 with
  * monotonic reads. A region counts twice after a failover there.
  */
-const MAX_LINEAGES = 12
+const MAX_TIMELINES = 12
 /** How many encoded names of lineages are cached. */
 const MAX_ENCODED_NAMES = 64
 /**
@@ -114,30 +115,34 @@ const INTEGER_PAIR = /^(0|[1-9]\d{0,19})\/(0|[1-9]\d{0,9})$/
 /** Encodes a token, with {@link SIGNATURE_BYTES} zero bytes at the end, where the caller puts the signature. */
 export function encodeLayout(content: TokenContent): Uint8Array {
   const { history } = content
-  const lineages = lineagesOf(allWrites(history), history.reads)
-  const whole = encodeIfFits(content, history, lineages)
+  const timelines = timelinesOf(allWrites(history), history.reads)
+  const whole = encodeIfFits(content, history, timelines)
   if (whole !== undefined) return whole
   // The token says "uncertain", which sends the next read to the primary. Dropping a position instead would let a read
   // miss the write.
   const uncertain = { ...UNCERTAIN_HISTORY, lateUntil: history.lateUntil }
-  const writes = placeholdersFor(lineages, MAX_EPOCHS)
-  return encodeIfFits(content, { ...uncertain, writes }, lineagesOf(writes)) ?? encode(content, uncertain, [], [])
+  const writes = placeholdersFor(timelines, MAX_TIMELINES_PER_SYSTEM)
+  return encodeIfFits(content, { ...uncertain, writes }, timelinesOf(writes)) ?? encode(content, uncertain, [], [])
 }
 
-function encodeIfFits(content: TokenContent, history: History, lineages: readonly string[]): Uint8Array | undefined {
-  const names = lineages.map(encodeName)
-  if (lineages.length <= MAX_LINEAGES && mostEpochsOfOneLog(lineages) <= MAX_EPOCHS && names.every(name => name !== undefined)) {
+function encodeIfFits(content: TokenContent, history: History, timelines: readonly string[]): Uint8Array | undefined {
+  const names = timelines.map(encodeName)
+  if (
+    timelines.length <= MAX_TIMELINES &&
+    mostTimelinesOfOneSystem(timelines) <= MAX_TIMELINES_PER_SYSTEM &&
+    names.every(name => name !== undefined)
+  ) {
     // If the positions of single scopes (`marks`) do not all fit, the oldest become part of `writes`, which all reads
     // must see. So reads wait for more, never for less.
     for (let room = history.marks?.size ?? 0; room >= 0; room--) {
-      const bytes = encode(content, withMarks(history, history.marks, room), lineages, names)
+      const bytes = encode(content, withMarks(history, history.marks, room), timelines, names)
       if (bytes.length <= MAX_TOKEN_BYTES) return bytes
     }
   }
   return undefined
 }
 
-function encode(content: TokenContent, history: History, lineages: readonly string[], names: readonly Uint8Array[]): Uint8Array {
+function encode(content: TokenContent, history: History, timelines: readonly string[], names: readonly Uint8Array[]): Uint8Array {
   const bytes = scratch
   const view = scratchView
   bytes[0] = TOKEN_VERSION
@@ -148,14 +153,14 @@ function encode(content: TokenContent, history: History, lineages: readonly stri
     bytes.set(content.binding, at)
     at += BINDING_BYTES
   }
-  bytes[at++] = lineages.length
+  bytes[at++] = timelines.length
   for (const name of names) {
     bytes.set(name, at)
     at += name.length
   }
-  at = writeSection(bytes, view, at, SECTION_WRITES, history.writes, lineages)
-  at = writeSection(bytes, view, at, SECTION_READS, history.reads, lineages)
-  if (history.marks !== undefined) at = writeMarks(bytes, view, at, history.marks, lineages)
+  at = writeSection(bytes, view, at, SECTION_WRITES, history.writes, timelines)
+  at = writeSection(bytes, view, at, SECTION_READS, history.reads, timelines)
+  if (history.marks !== undefined) at = writeMarks(bytes, view, at, history.marks, timelines)
   // Last, because a reader that does not know a section stops there.
   if (history.lateUntil !== undefined) {
     bytes.set([SECTION_LATE, 1], at)
@@ -172,16 +177,16 @@ function writeTime(view: DataView, at: number, time: number): number {
 }
 
 /** The lineages of these positions, each once. */
-function lineagesOf(...positions: readonly Position[]): readonly string[] {
-  const lineages = new Set<string>()
-  for (const { entries } of positions) for (const { lineage } of entries) lineages.add(lineage)
-  return [...lineages]
+function timelinesOf(...positions: readonly Position[]): readonly string[] {
+  const timelines = new Set<string>()
+  for (const { entries } of positions) for (const { lineage } of entries) timelines.add(lineage)
+  return [...timelines]
 }
 
 /** Counts for each log how many of the lineages are histories of it, and returns the greatest count. */
-function mostEpochsOfOneLog(lineages: readonly string[]): number {
-  if (lineages.length < 2) return lineages.length
-  const logs = lineages.map(lineage => parseLineage(lineage)?.system ?? lineage)
+function mostTimelinesOfOneSystem(timelines: readonly string[]): number {
+  if (timelines.length < 2) return timelines.length
+  const logs = timelines.map(timeline => splitTimeline(timeline)?.system ?? timeline)
   return Math.max(0, ...logs.map(log => logs.filter(each => each === log).length))
 }
 
@@ -189,11 +194,11 @@ function mostEpochsOfOneLog(lineages: readonly string[]): number {
 const encodedNames = new RecentMap<string, Uint8Array>(MAX_ENCODED_NAMES)
 
 /** Encodes a lineage's name for a token. Returns `undefined` when decoding the result would not give the same name. */
-function encodeName(lineage: string): Uint8Array | undefined {
-  const known = encodedNames.get(lineage)
+function encodeName(timeline: string): Uint8Array | undefined {
+  const known = encodedNames.get(timeline)
   if (known !== undefined) return known
-  const bytes = encodePair(lineage) ?? encodeText(lineage)
-  if (bytes !== undefined) encodedNames.set(lineage, bytes)
+  const bytes = encodePair(timeline) ?? encodeText(timeline)
+  if (bytes !== undefined) encodedNames.set(timeline, bytes)
   return bytes
 }
 
@@ -201,8 +206,8 @@ function encodeName(lineage: string): Uint8Array | undefined {
  * The short encoding for a name of two integers, such as PostgreSQL's `<system id>/<timeline>`. `undefined` for
  * other names.
  */
-function encodePair(lineage: string): Uint8Array | undefined {
-  const pair = INTEGER_PAIR.exec(lineage)
+function encodePair(timeline: string): Uint8Array | undefined {
+  const pair = INTEGER_PAIR.exec(timeline)
   if (pair === null || BigInt(pair[1]!) >= 2n ** 64n || Number(pair[2]) >= 2 ** 32) return undefined
   const view = new DataView(new ArrayBuffer(13))
   view.setUint8(0, 1)
@@ -212,9 +217,9 @@ function encodePair(lineage: string): Uint8Array | undefined {
 }
 
 /** Encodes a lineage's name as text. Returns `undefined` when the name is too long or not valid Unicode. */
-function encodeText(lineage: string): Uint8Array | undefined {
-  const text = utf8.encode(lineage)
-  if (text.length > MAX_LINEAGE_BYTES || fromUtf8.decode(text) !== lineage) return undefined
+function encodeText(timeline: string): Uint8Array | undefined {
+  const text = utf8.encode(timeline)
+  if (text.length > MAX_TIMELINE_BYTES || fromUtf8.decode(text) !== timeline) return undefined
   return Uint8Array.of(0, text.length, ...text)
 }
 
@@ -224,25 +229,25 @@ function writeSection(
   at: number,
   type: number,
   position: Position,
-  lineages: readonly string[],
+  timelines: readonly string[],
 ): number {
   if (position.isZero) return at
   bytes[at] = type
   bytes[at + 1] = position.entries.length
   let next = at + 2
   for (const entry of position.entries) {
-    bytes[next] = lineages.indexOf(entry.lineage)
+    bytes[next] = timelines.indexOf(entry.lineage)
     view.setBigUint64(next + 1, entry.offset)
     next += 9
   }
   return next
 }
 
-function writeMarks(bytes: Uint8Array, view: DataView, at: number, marks: Marks, lineages: readonly string[]): number {
+function writeMarks(bytes: Uint8Array, view: DataView, at: number, marks: Marks, timelines: readonly string[]): number {
   let next = at + 2
   for (const [scope, { entries }] of marks) {
     for (const { lineage, offset } of entries) {
-      bytes[next] = lineages.indexOf(lineage)
+      bytes[next] = timelines.indexOf(lineage)
       view.setUint32(next + 1, scope)
       view.setBigUint64(next + 5, offset)
       next += MARK_BYTES
@@ -269,8 +274,8 @@ export function readLayout(bytes: Uint8Array): TokenContent {
   const keyId = reader.take(KEY_ID_BYTES)
   const issuedAt = reader.time()
   const binding = flags & FLAG_BOUND ? reader.take(BINDING_BYTES) : undefined
-  const lineages: string[] = []
-  for (let left = reader.byte(); left > 0; left--) lineages.push(readLineage(reader))
+  const timelines: string[] = []
+  for (let left = reader.byte(); left > 0; left--) timelines.push(readTimeline(reader))
   // An unknown flag or section comes from a newer version and may protect a write. So the session counts as
   // uncertain.
   let uncertain = (flags & ~FLAG_BOUND) !== 0
@@ -280,9 +285,9 @@ export function readLayout(bytes: Uint8Array): TokenContent {
   let lateUntil: number | undefined
   while (!reader.atEnd) {
     const type = reader.byte()
-    if (type === SECTION_WRITES) writes = writes.join(readSection(reader, lineages))
-    else if (type === SECTION_READS) reads = reads.join(readSection(reader, lineages))
-    else if (type === SECTION_MARKS) marks = joinMarks(marks, readMarks(reader, lineages))
+    if (type === SECTION_WRITES) writes = writes.join(readSection(reader, timelines))
+    else if (type === SECTION_READS) reads = reads.join(readSection(reader, timelines))
+    else if (type === SECTION_MARKS) marks = joinMarks(marks, readMarks(reader, timelines))
     else {
       uncertain = true
       if (type !== SECTION_LATE) break
@@ -292,11 +297,11 @@ export function readLayout(bytes: Uint8Array): TokenContent {
   return { history: withMarks({ writes, reads, uncertain, lateUntil }, marks), issuedAt, keyId, binding }
 }
 
-function readLineage(reader: Reader): string {
+function readTimeline(reader: Reader): string {
   const tag = reader.byte()
   if (tag === 1) return `${reader.bigUint64()}/${reader.uint32()}`
   const length = reader.byte()
-  if (tag !== 0 || length > MAX_LINEAGE_BYTES) throw new TokenRejectedError('malformed', 'unreadable lineage')
+  if (tag !== 0 || length > MAX_TIMELINE_BYTES) throw new TokenRejectedError('malformed', 'unreadable lineage')
   try {
     return fromUtf8.decode(reader.take(length))
   } catch {
@@ -304,29 +309,29 @@ function readLineage(reader: Reader): string {
   }
 }
 
-function readSection(reader: Reader, lineages: readonly string[]): Position {
+function readSection(reader: Reader, timelines: readonly string[]): Position {
   const entries: PositionEntry[] = []
   for (let left = reader.byte(); left > 0; left--) {
-    entries.push({ lineage: lineageAt(lineages, reader.byte()), offset: reader.bigUint64() })
+    entries.push({ lineage: timelineAt(timelines, reader.byte()), offset: reader.bigUint64() })
   }
   return Position.of(entries)
 }
 
-function readMarks(reader: Reader, lineages: readonly string[]): Marks {
+function readMarks(reader: Reader, timelines: readonly string[]): Marks {
   const marks = new Map<ScopeId, Position>()
   for (let left = reader.byte(); left > 0; left--) {
-    const lineage = lineageAt(lineages, reader.byte())
+    const timeline = timelineAt(timelines, reader.byte())
     const scope = reader.uint32()
-    const mark = Position.at(lineage, reader.bigUint64())
+    const mark = Position.at(timeline, reader.bigUint64())
     marks.set(scope, marks.get(scope)?.join(mark) ?? mark)
   }
   return marks
 }
 
-function lineageAt(lineages: readonly string[], index: number): string {
-  const lineage = lineages[index]
-  if (lineage === undefined) throw new TokenRejectedError('malformed', 'an entry refers to a missing timeline')
-  return lineage
+function timelineAt(timelines: readonly string[], index: number): string {
+  const timeline = timelines[index]
+  if (timeline === undefined) throw new TokenRejectedError('malformed', 'an entry refers to a missing timeline')
+  return timeline
 }
 
 /** Reads numbers and bytes one after the other. Throws {@link TokenRejectedError} when no bytes are left. */

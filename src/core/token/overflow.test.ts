@@ -2,8 +2,8 @@ import { expect, test } from 'vitest'
 import { answer, newCluster, SECRET, SYSTEM } from '../../../test/core/fixtures.js'
 import type { Cluster } from '../cluster/cluster.js'
 import { lineageIn } from '../position/executed.js'
-import { lineageOf } from '../position/lineage.js'
 import { Position } from '../position/position.js'
+import { lineageOf } from '../position/timeline.js'
 import { fenceOf } from '../routing/fence.js'
 import { Session } from '../session/session.js'
 import { VirtualClock } from '../support/virtual-clock.js'
@@ -14,10 +14,10 @@ const ORIGINS = ['a', 'b', 'c', 'd', 'e', 'f', 'g', 'h']
 const inIncarnation = (incarnation: string) => ORIGINS.map(origin => lineageIn(origin, incarnation))
 
 /** The session of the next request, after writes in all these lineages. */
-function carried(lineages: readonly string[]): Session {
+function carried(timelines: readonly string[]): Session {
   const clock = new VirtualClock()
   const codec = new TokenCodec({ secret: SECRET, clock })
-  const writes = Position.of(lineages.map(lineage => ({ lineage, offset: 9n })))
+  const writes = Position.of(timelines.map(lineage => ({ lineage, offset: 9n })))
   const session = new Session({ codec, clock }, codec.encode({ ...EMPTY_HISTORY, writes }, { boundTo: 'ann' }), { user: 'ann' })
   expect(session.history.uncertain).toBe(true)
   return session
@@ -55,7 +55,7 @@ test('numbered commits that do not fit in a token: the same primary settles them
 })
 
 test('more timelines than a token holds: the latest is kept, and the loss is reported once', () => {
-  const session = carried([1, 2, 3, 9, 10, 11].map(epoch => lineageOf(SYSTEM, epoch)))
+  const session = carried([1, 2, 3, 9, 10, 11].map(timelineId => lineageOf(SYSTEM, timelineId)))
   expect(session.history.writes.offsetIn(lineageOf(SYSTEM, 11))).toBeDefined()
   expect(twoReads(session, inHistory(11))).toEqual(['possibly-lost', 'at'])
 })

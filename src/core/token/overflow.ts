@@ -11,16 +11,19 @@
  * **Known limit:** with positions in several regions, the token says only "uncertain". The regions are then asked for their
  * present positions, and a loss in one of them is not told.
  */
-import { incarnationPart, parseLineage } from '../position/lineage.js'
-import { MAX_OFFSET, Position } from '../position/position.js'
 
-/** Placeholders that stand for all positions in `lineages`: one for each history, and at most `max`. */
-export function placeholdersFor(lineages: readonly string[], max: number): Position {
-  const logs = new Set(lineages.map(lineage => parseLineage(lineage)?.system))
+import { MAX_OFFSET, Position } from '../position/position.js'
+import { incarnationPart, splitTimeline } from '../position/timeline.js'
+
+/** Placeholders that stand for all positions in `timelines`: one for each history, and at most `max`. */
+export function placeholdersFor(timelines: readonly string[], max: number): Position {
+  const logs = new Set(timelines.map(timeline => splitTimeline(timeline)?.system))
   if (logs.size > 1) return Position.zero
   // With numbered commits, a life of a primary is one history, however many origins it has.
-  const byHistory = new Map(lineages.map(lineage => [incarnationPart(lineage) ?? lineage, lineage]))
+  const byHistory = new Map(timelines.map(timeline => [incarnationPart(timeline) ?? timeline, timeline]))
   // The latest history must stay: a process that does not know it yet must not use the old primary.
-  const latestFirst = [...byHistory.values()].sort((a, b) => (parseLineage(b)?.epoch ?? 0) - (parseLineage(a)?.epoch ?? 0))
+  const latestFirst = [...byHistory.values()].sort(
+    (a, b) => (splitTimeline(b)?.timelineId ?? 0) - (splitTimeline(a)?.timelineId ?? 0),
+  )
   return Position.of(latestFirst.slice(0, max).map(lineage => ({ lineage, offset: MAX_OFFSET })))
 }

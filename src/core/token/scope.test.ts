@@ -9,7 +9,7 @@ import { MAX_TOKEN_LENGTH } from './layout.js'
 import { boundMarks, joinMarks, MAX_MARKS, type Marks, sameMarks, scopeId, scopeIds } from './scope.js'
 
 const codec = new TokenCodec({ secret: SECRET, clock: new VirtualClock() })
-const at = (offset: number | bigint, lineage = T1) => Position.at(lineage, BigInt(offset))
+const at = (offset: number | bigint, timeline = T1) => Position.at(timeline, BigInt(offset))
 const marksOf = (marks: Record<string, Position>): Marks =>
   new Map(Object.entries(marks).map(([scope, mark]) => [scopeId(scope), mark]))
 const needed = (history: History, scope?: string | readonly string[]) => neededBy(history, 'read-your-writes', scopeIds(scope))

@@ -1,8 +1,8 @@
 /** Tokens of users who write in several regions: how many regions fit, and what happens with more. */
 import { expect, test } from 'vitest'
 import { SECRET, SYSTEM } from '../../../test/core/fixtures.js'
-import { lineageOf } from '../position/lineage.js'
 import { Position } from '../position/position.js'
+import { lineageOf } from '../position/timeline.js'
 import { TokenCodec } from './codec.js'
 import { EMPTY_HISTORY, type History, sameHistory, UNCERTAIN_HISTORY } from './history.js'
 

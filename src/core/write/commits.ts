@@ -103,16 +103,16 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
    *
    * Never rejects.
    */
-  async #retryPosition(session: Session, node: Node, lineage: string): Promise<void> {
+  async #retryPosition(session: Session, node: Node, timeline: string): Promise<void> {
     const { clock } = this.#context
     const until = clock.now() + LOCATE_TIMEOUT_MS
     let position: Position | undefined
 
     await settleWithin(clock, LOCATE_TIMEOUT_MS, async () => {
       while (clock.now() < until) {
-        position = await this.#locate(node, lineage).catch(() => undefined)
-        if (position?.offsetIn(lineage) !== undefined) return session.wrote(position)
-        if (position !== undefined) return session.wrote(position.join(Position.at(lineage, MAX_OFFSET)))
+        position = await this.#locate(node, timeline).catch(() => undefined)
+        if (position?.offsetIn(timeline) !== undefined) return session.wrote(position)
+        if (position !== undefined) return session.wrote(position.join(Position.at(timeline, MAX_OFFSET)))
         await new Promise<void>(resolve => clock.setTimer(resolve, RETRY_MS, { keepAlive: true }))
       }
     })
@@ -124,13 +124,13 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
     )
   }
 
-  async #locate(node: Node, lineage: string): Promise<Position | undefined> {
+  async #locate(node: Node, timeline: string): Promise<Position | undefined> {
     const { cluster, nodes } = this.#context
     const { primary = node } = cluster
     const target = nodes.get(primary)!
     const lease = await target.acquired()
 
-    const expectedTimeline = primary === node && !node.executed ? lineage : undefined
+    const expectedTimeline = primary === node && !node.executed ? timeline : undefined
     return positionOfWriter(lease, target, this.#context, expectedTimeline)
   }
 

@@ -11,7 +11,7 @@ import { TableLog } from './connections/table-log.js'
 import { readTimelineHistory } from './connections/timeline-history.js'
 import type { Driver } from './driver/driver.js'
 import { isLoginRefused, isRetryable, rerouteReasonOf } from './driver/driver-errors.js'
-import { epochOf } from './server/decisions.js'
+import { timelineIdOf } from './server/decisions.js'
 
 /**
  * Returns the functions by which `src/core` connects to PostgreSQL servers, and reads their errors and timeline
@@ -39,15 +39,15 @@ export function postgresEngine(
     isLoginRefused,
     readLog: (node, request, timeoutMs) => node.forLatest(timeoutMs, lease => log.read(lease, request)),
     entries: ENTRY_BOARD,
-    async history({ spec, node }, epoch, timeoutMs) {
+    async history({ spec, node }, timelineId, timeoutMs) {
       const record = await readTimelineHistory(
         driver,
         spec.monitorConfig ?? spec.clientConfig,
-        Math.floor(epoch),
+        Math.floor(timelineId),
         timeoutMs,
         clock,
       )
-      return record?.ancestors.map(({ timeline, ...at }) => ({ epoch: epochOf(node.incarnation ?? '', timeline), ...at }))
+      return record?.ancestors.map(({ timeline, ...at }) => ({ epoch: timelineIdOf(node.incarnation ?? '', timeline), ...at }))
     },
   }
 }

@@ -3,8 +3,8 @@
 import type { Cluster } from '../../core/cluster/cluster.js'
 import type { OlderEpoch } from '../../core/execution/engine.js'
 import { lineageIn } from '../../core/position/executed.js'
-import { lineageOf, type Observation } from '../../core/position/lineage.js'
 import { Position } from '../../core/position/position.js'
+import { lineageOf, type Observation } from '../../core/position/timeline.js'
 import type { CheckRow, Geometry, LogEnd, PositionRow, TimelineHistoryRows } from './protocol.js'
 
 /** What a server says about itself on a new connection. The client keeps this answer as long as the connection is open. */
@@ -113,7 +113,7 @@ export function upperBoundOf(row: PositionRow, identity: ServerIdentity, cluster
  * included. This position is never higher for an older timeline than for a newer one: `parseTimelineHistory` of the
  * PostgreSQL engine says why.
  */
-export function olderEpochs({ ancestors }: TimelineHistoryRows): readonly OlderEpoch[] {
+export function olderTimelines({ ancestors }: TimelineHistoryRows): readonly OlderEpoch[] {
   let limit: bigint | undefined
   const capped = [...ancestors].reverse().map(({ timeline, switchAt }) => {
     if (limit === undefined || switchAt < limit) limit = switchAt

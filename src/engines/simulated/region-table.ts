@@ -21,13 +21,13 @@ interface RegionRow {
   readonly offset: bigint
 }
 
-function keyOf(lineage: string, offset: bigint): string {
-  return `${TABLE} ${lineage} ${offset}`
+function keyOf(timeline: string, offset: bigint): string {
+  return `${TABLE} ${timeline} ${offset}`
 }
 
 function parseRow({ key }: Row): RegionRow {
-  const [, lineage, offset] = key.split(' ')
-  return { lineage: lineage!, offset: BigInt(offset!) }
+  const [, timeline, offset] = key.split(' ')
+  return { lineage: timeline!, offset: BigInt(offset!) }
 }
 
 /**
@@ -38,25 +38,25 @@ export function regionTable(
   database: Database<SimulatedLease, SimulatedNodeSpec, SimulatedNode>,
   openSession: () => Session,
 ): RegionRows {
-  const insert = ({ connection }: SimulatedLease, lineage: string, offset: bigint) =>
-    connection.request({ kind: 'write', values: [[keyOf(lineage, offset), 'here']], ifMissing: true })
+  const insert = ({ connection }: SimulatedLease, timeline: string, offset: bigint) =>
+    connection.request({ kind: 'write', values: [[keyOf(timeline, offset), 'here']], ifMissing: true })
   return {
-    begin: lineage =>
+    begin: timeline =>
       onPrimary(database, async lease => {
-        await insert(lease, lineage, FIRST)
+        await insert(lease, timeline, FIRST)
       }),
-    mark: (lineage, offset) =>
+    mark: (timeline, offset) =>
       onPrimary(database, async lease => {
-        if (lease.writes !== lineage) return offset
+        if (lease.writes !== timeline) return offset
         const { connection } = lease
         // The new row's position is read before its own commit. So all that it includes was committed before.
         const [{ insert: position }, { rows }] = await Promise.all([
           connection.request({ kind: 'log-end' }),
-          connection.request({ kind: 'scan', prefix: `${TABLE} ${lineage} ` }),
+          connection.request({ kind: 'scan', prefix: `${TABLE} ${timeline} ` }),
         ])
-        const last = lastOf(rows.map(parseRow), lineage)
+        const last = lastOf(rows.map(parseRow), timeline)
         if (last === undefined || last >= offset) return last ?? offset
-        await insert(lease, lineage, position)
+        await insert(lease, timeline, position)
         return position
       }),
     async arrived() {
@@ -75,9 +75,9 @@ export function regionTable(
   }
 }
 
-function lastOf(rows: readonly RegionRow[], lineage: string): bigint | undefined {
+function lastOf(rows: readonly RegionRow[], timeline: string): bigint | undefined {
   return rows.reduce<bigint | undefined>(
-    (last, row) => (row.lineage === lineage && (last === undefined || row.offset > last) ? row.offset : last),
+    (last, row) => (row.lineage === timeline && (last === undefined || row.offset > last) ? row.offset : last),
     undefined,
   )
 }

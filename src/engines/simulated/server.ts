@@ -27,7 +27,7 @@ export class Server extends ServerProcess {
   recovering: boolean
   /** Decisions on which server is the primary are numbered. This is the highest number in the server's data. */
   decided = 0
-  readonly #epochs = new Map<number, number>()
+  readonly #renumberedIds = new Map<number, number>()
   /** For each other region: the position in that region's log up to which this server has that region's commits. */
   readonly origins = new Map<string, number>()
   readonly senders: Senders
@@ -108,12 +108,12 @@ export class Server extends ServerProcess {
    * because two promotions had taken the same number.
    */
   epochOf(timeline: number): number {
-    return this.#epochs.get(timeline) ?? timeline
+    return this.#renumberedIds.get(timeline) ?? timeline
   }
 
   #learn({ number, epoch }: KeptDecision): void {
     this.decided = Math.max(this.decided, number)
-    if (epoch !== undefined) this.#epochs.set(Math.floor(epoch), epoch)
+    if (epoch !== undefined) this.#renumberedIds.set(Math.floor(epoch), epoch)
   }
 
   /** Notes that the log is on disk up to `position`, and sends the new part to the standbys. */
@@ -185,7 +185,7 @@ export class Server extends ServerProcess {
   /** Applies the log after a start. A standby accepts connections after the first `consistent` records. */
   protected started(consistent = this.wal.records.length): void {
     this.data.clear()
-    this.#epochs.clear()
+    this.#renumberedIds.clear()
     this.origins.clear()
     this.applied = this.decided = 0
     this.#positionAt = 0

@@ -60,7 +60,7 @@ export function simulatedEngine(
     rerouteReasonOf,
     entries: { show: (node, text, timeoutMs) => node.showEntry(text, timeoutMs) },
     readLog: (node, request, timeoutMs) => node.readLog(request.from, timeoutMs),
-    history: async (node, epoch, timeoutMs) => (readsHistory ? node.history(epoch, timeoutMs) : undefined),
+    history: async (node, timelineId, timeoutMs) => (readsHistory ? node.history(timelineId, timeoutMs) : undefined),
   }
 }
 

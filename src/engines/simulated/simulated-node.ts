@@ -8,13 +8,13 @@ import type { EntriesAnswer } from '../../core/commit-wait/entry.js'
 import type { EngineNode, LatestAnswer, LogAnswer, NodeSpec, OlderEpoch } from '../../core/execution/engine.js'
 import type { Caller } from '../../core/fairness/fair-queue.js'
 import type { Node } from '../../core/node/node.js'
-import type { Observation } from '../../core/position/lineage.js'
+import type { Observation } from '../../core/position/timeline.js'
 import type { Mark } from '../../core/session/store-mark.js'
 import type { Clock } from '../../core/support/clock.js'
 import type { Connection } from './connection.js'
 import { ConnectionPool, type SimulatedLease } from './connection-pool.js'
 import type { MarkAction } from './mark-table.js'
-import { identityOf, observationOf, olderEpochs, type ServerIdentity } from './position-answers.js'
+import { identityOf, observationOf, olderTimelines, type ServerIdentity } from './position-answers.js'
 import type { KeptDecision } from './protocol.js'
 
 export interface SimulatedNodeSpec extends NodeSpec {
@@ -209,15 +209,15 @@ export class SimulatedNode implements EngineNode<SimulatedLease> {
   }
 
   /**
-   * Resolves to the older timelines that the timeline `epoch` continues. Resolves to `undefined` if the server is on
+   * Resolves to the older timelines that the timeline `timelineId` continues. Resolves to `undefined` if the server is on
    * another timeline, or does not answer in time. Never rejects.
    */
-  history(epoch: number, timeoutMs: number): Promise<readonly OlderEpoch[] | undefined> {
+  history(timelineId: number, timeoutMs: number): Promise<readonly OlderEpoch[] | undefined> {
     const connection = this.#open()
     const answer = this.#within(timeoutMs, connection, async () => {
       await connection.opened
       const rows = await connection.request({ kind: 'timeline-history' })
-      return rows.timeline === epoch ? olderEpochs(rows) : undefined
+      return rows.timeline === timelineId ? olderTimelines(rows) : undefined
     })
     return answer.catch(() => undefined).finally(() => connection.destroy())
   }

@@ -24,7 +24,7 @@ export class MovableTransaction<T extends SqlTypes> {
   readonly #replica: SqlHeldConnection<T>
   readonly #cluster: Cluster
   /** The history of the log when the transaction began. */
-  readonly #lineage: string | undefined
+  readonly #timeline: string | undefined
   /** BEGIN, then the local settings and savepoints, in their order. */
   readonly #carried: ClientStatement<T>[] = []
   #hasRead = false
@@ -39,7 +39,7 @@ export class MovableTransaction<T extends SqlTypes> {
     this.#plain = plain
     this.#replica = replica
     this.#cluster = cluster
-    this.#lineage = cluster.lineage ?? replica.transaction.node.lineage
+    this.#timeline = cluster.lineage ?? replica.transaction.node.lineage
   }
 
   /** Whether the next statement could run on the primary, and the application would notice no difference. */
@@ -108,7 +108,7 @@ export class MovableTransaction<T extends SqlTypes> {
 
   /** After a failover, the new primary may lack commits that the replica has shown. */
   get #primaryHasAllSeen(): boolean {
-    return this.#lineage !== undefined && this.#cluster.isWritten(this.#lineage)
+    return this.#timeline !== undefined && this.#cluster.isWritten(this.#timeline)
   }
 }
 

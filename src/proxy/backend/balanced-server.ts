@@ -1,13 +1,13 @@
 import type { Cluster } from '../../core/cluster/cluster.js'
-import { FIRST_EPOCH } from '../../core/failover/claim.js'
-import { lineageOf, type Observation } from '../../core/position/lineage.js'
+import { FIRST_TIMELINE_ID } from '../../core/failover/claim.js'
+import { lineageOf, type Observation } from '../../core/position/timeline.js'
 import { covers } from '../../core/read/read-form.js'
 import type { Fence } from '../../core/routing/fence.js'
 import type { Clock } from '../../core/support/clock.js'
 import { FAR_BEHIND_MS } from '../../core/support/hysteresis.js'
 import { processIdOf } from '../../engines/postgres/driver/driver.js'
 import type { OwnConnection } from '../../engines/postgres/driver/own-connection.js'
-import { learnEpochs } from '../../engines/postgres/server/decisions.js'
+import { learnRenumberedIds } from '../../engines/postgres/server/decisions.js'
 import { type InternalQueries, type InternalQuery, identifyServer } from '../../engines/postgres/server/internal-queries.js'
 import { type CheckRow, identityOf, observationOf, type ServerIdentity } from '../../engines/postgres/server/position-query.js'
 
@@ -50,7 +50,7 @@ export class BalancedServer {
   /** Asks for the position, unless that query is under way. `isPoll`: also for the stored decisions, which renumber timelines. */
   queryPosition(timeoutMs: number, isPoll = false): Promise<void> {
     const { check, position } = this.#internalQueries
-    this.#querying ??= this.#queryPosition(isPoll && this.seen.epoch !== FIRST_EPOCH ? check : position, timeoutMs).finally(
+    this.#querying ??= this.#queryPosition(isPoll && this.seen.epoch !== FIRST_TIMELINE_ID ? check : position, timeoutMs).finally(
       () => {
         this.#querying = undefined
       },
@@ -74,7 +74,7 @@ export class BalancedServer {
   async #queryPosition(internalQuery: InternalQuery, timeoutMs: number): Promise<void> {
     const sentAt = this.#clock.now()
     const [row] = await this.connection.query<CheckRow>(internalQuery, timeoutMs)
-    learnEpochs(this.identity.incarnation, row!.stored)
+    learnRenumberedIds(this.identity.incarnation, row!.stored)
     const seen = observationOf(row!, this.identity, sentAt, this.#clock.now())
     // A standby without a WAL receiver tells no timeline. What it has proven stays proven.
     this.seen = seen.epoch === undefined ? { ...seen, epoch: this.seen.epoch, applied: this.seen.applied } : seen

@@ -13,7 +13,7 @@
 import { setTimeout as pause } from 'node:timers/promises'
 import type { Cluster } from '../../core/cluster/cluster.js'
 import type { Node } from '../../core/node/node.js'
-import type { Observation } from '../../core/position/lineage.js'
+import type { Observation } from '../../core/position/timeline.js'
 import { covers } from '../../core/read/read-form.js'
 import type { Fence } from '../../core/routing/fence.js'
 import { Reroute } from '../../core/routing/reroute.js'

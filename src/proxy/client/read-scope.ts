@@ -1,7 +1,7 @@
 /** Chooses what a client's next read must see. */
 import type { ReadScope } from '../../core/execution/execution-context.js'
 import { isPresent } from '../../core/routing/fence.js'
-import { someLineage } from '../../core/token/history.js'
+import { someTimeline } from '../../core/token/history.js'
 import { GUARANTEE } from '../sql/own-settings.js'
 import type { Client } from './client.js'
 
@@ -20,7 +20,7 @@ export function requestedGuarantee({ context, state, tokens }: Client): ReadScop
 export function readsAsWrite(client: Client): boolean {
   const requested = requestedGuarantee(client)
   if (typeof requested !== 'object' || requested.needsOf().primary !== 'only') return false
-  return !someLineage(requested.history, lineage => !isPresent(lineage, client.context.database.cluster))
+  return !someTimeline(requested.history, timeline => !isPresent(timeline, client.context.database.cluster))
 }
 
 /** What the client has asked for, or more if its transaction needs more. */

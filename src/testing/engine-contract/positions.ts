@@ -1,6 +1,6 @@
 /** Tests the positions that an engine reports for its nodes (rule 1 of ARCHITECTURE.md). */
 import assert from 'node:assert/strict'
-import { lineageOf, type Observation } from '../../core/position/lineage.js'
+import { lineageOf, type Observation } from '../../core/position/timeline.js'
 import { primary } from '../../core/routing/primary.js'
 import { replica } from '../../core/routing/replica.js'
 import type { ContractCase } from './contract-case.js'

@@ -1,7 +1,7 @@
 /** What the tools (`verify`, `chaos` and the other commands) need from a kind of database. Outside this folder they name none. */
 
 import type { DatabaseConfig } from '../../core/database/database-config.js'
-import type { Role } from '../../core/position/lineage.js'
+import type { Role } from '../../core/position/timeline.js'
 import type { Session, SessionOptions, Tokens } from '../../core/session/session.js'
 import type { TokenStore } from '../../core/session/token-store.js'
 import type { Cluster, StartMysqlClusterOptions } from '../../testing/index.js'

@@ -45,8 +45,8 @@ const servedBy = (session: PostgresSession, node: string, bodies: readonly strin
     return session.lastOutcome!.node === node
   }, `${node} serves`)
 const codec = new TokenCodec({ secret: SECRET })
-const tokenAt = (lineage: string, offset: bigint) =>
-  codec.encode({ writes: Position.at(lineage, offset), reads: Position.zero, uncertain: false })
+const tokenAt = (timeline: string, offset: bigint) =>
+  codec.encode({ writes: Position.at(timeline, offset), reads: Position.zero, uncertain: false })
 const writeOf = (session: PostgresSession) => session.history.writes.entries[0]!
 const timelineOf = (session: PostgresSession) => session.history.writes.entries.map(({ lineage }) => lineage.split('/')[1])
 

@@ -10,9 +10,9 @@ import { parseStored, STORED } from '../../../src/engines/postgres/server/decisi
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { openWaiting, until } from '../../support/database.js'
 
-/** An older release stores decision 3 as the large object `DECISION + 3`, and the timeline 2.001 as `EPOCH_2_001`. */
+/** An older release stores decision 3 as the large object `DECISION + 3`, and the timeline 2.001 as `RENUMBERING_2_001`. */
 const DECISION = 1_953_064_000
-const EPOCH_2_001 = 1_954_100_021
+const RENUMBERING_2_001 = 1_954_100_021
 
 let cluster: Cluster
 let primary = 'primary'
@@ -47,12 +47,12 @@ beforeEach(async () => {
 })
 
 test('of decisions that are stored at once, the greatest number and all new numbers of timelines stay', async () => {
-  const epochs = Array.from({ length: 12 }, (_, i) => Number(`${i + 2}.001`))
-  for (let i = 0; i < epochs.length; i += 4) {
-    const decisions = epochs.slice(i, i + 4).map((epoch, n) => ({ number: i + 4 - n, epoch }))
+  const renumberedIds = Array.from({ length: 12 }, (_, i) => Number(`${i + 2}.001`))
+  for (let i = 0; i < renumberedIds.length; i += 4) {
+    const decisions = renumberedIds.slice(i, i + 4).map((epoch, n) => ({ number: i + 4 - n, epoch }))
     await Promise.all(decisions.map(decision => as('app', client => storeDecision(client, decision))))
   }
-  expect(await stored()).toEqual({ number: 12, epochs })
+  expect(await stored()).toEqual({ number: 12, renumberedIds })
 })
 
 test('a decision counts only if its role may connect to the database, also if that role has set another one', async () => {
@@ -74,7 +74,7 @@ test('the role that has decided can be dropped, and the decision stays with the 
   await using _db = await openAs('app')
   await until(() => hasNote('app'), 'the next role has the decision')
   await sql('DROP ROLE yesterday')
-  expect(await stored()).toEqual({ number: 4, epochs: [2.001] })
+  expect(await stored()).toEqual({ number: 4, renumberedIds: [2.001] })
 })
 
 test("the application's large objects are no decisions, and stay", async () => {
@@ -83,7 +83,7 @@ test("the application's large objects are no decisions, and stay", async () => {
   await sql('DELETE FROM pg_db_role_setting')
   await as('app', client => client.query(`SELECT count(lo_create(${DECISION} + n)) FROM generate_series(2, 2000) n`))
   expect(await as('app', client => tidyDecisions(client, () => false))).toBe(false)
-  expect([await stored(), (await objects()).length]).toEqual([{ number: 0, epochs: [] }, 2_000])
+  expect([await stored(), (await objects()).length]).toEqual([{ number: 0, renumberedIds: [] }, 2_000])
 })
 
 test("an older release's decision becomes readable at once, and goes when every server follows the primary", async () => {
@@ -95,7 +95,7 @@ test("an older release's decision becomes readable at once, and goes when every 
   await as('backup', client => client.query(`SELECT lo_get(${DECISION + 3})`))
   await cluster.start('replica-1')
   await until(async () => (await objects()).length === 0, 'the object is removed', 30_000)
-  expect(await stored()).toEqual({ number: 3, epochs: [] })
+  expect(await stored()).toEqual({ number: 3, renumberedIds: [] })
 })
 
 test('after a failover a read-only role can dump the database, and no dump has the decision', async ({ skip }) => {
@@ -118,11 +118,11 @@ test('after a failover a read-only role can dump the database, and no dump has t
 })
 
 test('the new number of the present timeline stays for older releases, and they see new decisions', async () => {
-  await as('app', client => client.query(`SELECT lo_create(${DECISION + 1}), lo_create(${EPOCH_2_001})`))
+  await as('app', client => client.query(`SELECT lo_create(${DECISION + 1}), lo_create(${RENUMBERING_2_001})`))
   const nodes = [{ name: primary, url: urlAs('app') }]
   await using db = await openWaiting(cluster, { nodes, pollIntervalMs: 50 })
   await until(async () => (await objects()).length === 1, 'the decision is removed')
-  expect([await objects(), await stored()]).toEqual([[EPOCH_2_001], { number: 1, epochs: [2.001] }])
+  expect([await objects(), await stored()]).toEqual([[RENUMBERING_2_001], { number: 1, renumberedIds: [2.001] }])
   await db.close()
 
   await cluster.start('primary')

@@ -8,7 +8,7 @@ import type { EngineNode, LatestAnswer } from '../../../core/execution/engine.js
 import type { Caller } from '../../../core/fairness/fair-queue.js'
 import { PoolTurns } from '../../../core/fairness/pool-turns.js'
 import type { Node } from '../../../core/node/node.js'
-import type { Observation } from '../../../core/position/lineage.js'
+import type { Observation } from '../../../core/position/timeline.js'
 import { batched } from '../../../core/support/batched.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { MAX_TIMER_MS } from '../../../core/support/kinds.js'

@@ -15,7 +15,7 @@
  */
 import type { Cluster } from '../../../core/cluster/cluster.js'
 import type { Node } from '../../../core/node/node.js'
-import type { Observation, Role } from '../../../core/position/lineage.js'
+import type { Observation, Role } from '../../../core/position/timeline.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { isServerError } from '../driver/driver-errors.js'
 import { type Filter, queryLogFilters } from '../server/filters.js'

@@ -1,6 +1,6 @@
 /** Finds regions whose newest writes do not arrive in another region, although every server seems well. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { parseLineage } from '../../../core/position/lineage.js'
+import { splitTimeline } from '../../../core/position/timeline.js'
 import type { Driver } from '../driver/driver.js'
 import type { Server } from './group-by-region.js'
 import { onConnection, type ServerFacts } from './inspect.js'
@@ -56,7 +56,7 @@ async function stillMissing(
 
 /** Whether the last position that a region has written for its newest history is in `arrived`. */
 function hasArrived({ facts: { system, region } }: RegionPrimary, arrived: ReadonlyMap<string, bigint>): boolean {
-  const own = [...region.positions].filter(([lineage]) => parseLineage(lineage)?.system === system)
-  const [newest] = own.toSorted(([a], [b]) => parseLineage(b)!.epoch - parseLineage(a)!.epoch)
+  const own = [...region.positions].filter(([timeline]) => splitTimeline(timeline)?.system === system)
+  const [newest] = own.toSorted(([a], [b]) => splitTimeline(b)!.timelineId - splitTimeline(a)!.timelineId)
   return newest === undefined || (arrived.get(newest[0]) ?? -1n) >= newest[1]
 }

@@ -3,7 +3,7 @@
  * `connections.ts` says why this is needed.
  */
 import type { ConnectDeadlines } from '../../../core/cluster/connect-deadlines.js'
-import { lineageOf, type Observation } from '../../../core/position/lineage.js'
+import { lineageOf, type Observation } from '../../../core/position/timeline.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { type Connection, destroy, processIdOf, sendAndWait, setPipelined } from '../driver/driver.js'
 import type { InternalQuery } from '../server/internal-queries.js'

@@ -22,7 +22,7 @@ import { ConnectDeadlines, type ConnectLimit } from '../../../core/cluster/conne
 import { StaggeredStart } from '../../../core/cluster/staggered-start.js'
 import type { Withdraw } from '../../../core/fairness/pool-turns.js'
 import type { Node } from '../../../core/node/node.js'
-import { lineageOf, type Observation } from '../../../core/position/lineage.js'
+import { lineageOf, type Observation } from '../../../core/position/timeline.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { inBackground } from '../../../core/support/in-background.js'
 import { settleWithin } from '../../../core/support/settle-within.js'

@@ -12,7 +12,7 @@
 import type pg from 'pg'
 import type { Cluster, Decision } from '../../../core/cluster/cluster.js'
 import type { Node } from '../../../core/node/node.js'
-import { parseLineage } from '../../../core/position/lineage.js'
+import { splitTimeline } from '../../../core/position/timeline.js'
 import type { Clock } from '../../../core/support/clock.js'
 import type { Driver } from '../driver/driver.js'
 import { type OwnQueryOptions, onOwnConnection } from '../driver/own-connection.js'
@@ -66,8 +66,8 @@ export class DecisionKeeper {
     const isSettled = this.#cluster.nodes.every(other => other === this.#node || follows(other))
     const situation = `${this.#untidy} ${lineage} ${isSettled}`
     if (situation === this.#tidied) return
-    const timeline = Math.floor(parseLineage(lineage ?? '')?.epoch ?? 0)
-    void this.#tidy(situation, ({ epoch = 0 }) => !isSettled || epoch >= timeline)
+    const timelineId = Math.floor(splitTimeline(lineage ?? '')?.timelineId ?? 0)
+    void this.#tidy(situation, ({ epoch = 0 }) => !isSettled || epoch >= timelineId)
   }
 
   close(): void {

@@ -22,7 +22,7 @@
  * one until the next poll. A process that connects directly has the same limit with two primaries.
  */
 import type { Node } from '../../../core/node/node.js'
-import type { Observation } from '../../../core/position/lineage.js'
+import type { Observation } from '../../../core/position/timeline.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { describeError } from '../../../core/support/describe-error.js'
 import { keepAliveFor } from '../../../core/support/keep-alive.js'

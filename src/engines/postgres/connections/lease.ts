@@ -1,7 +1,7 @@
 /** A lease: the use of one checked connection until it is given back. */
 
 import type { Lease as EngineLease } from '../../../core/execution/engine.js'
-import type { Role } from '../../../core/position/lineage.js'
+import type { Role } from '../../../core/position/timeline.js'
 import { type Connection, setPipelined } from '../driver/driver.js'
 import type { Plan } from '../driver/steps.js'
 import type { InternalQueries } from '../server/internal-queries.js'

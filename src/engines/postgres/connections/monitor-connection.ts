@@ -5,13 +5,13 @@
 import type pg from 'pg'
 import type { Cluster } from '../../../core/cluster/cluster.js'
 import type { Node } from '../../../core/node/node.js'
-import type { Observation } from '../../../core/position/lineage.js'
+import type { Observation } from '../../../core/position/timeline.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { loginProviders } from '../../sql/login-providers.js'
 import type { PostgresNodeSpec } from '../config.js'
 import { byDeadline, Dialer, LateError } from '../driver/dialer.js'
 import { type Driver, destroy, processIdOf, setPipelined } from '../driver/driver.js'
-import { learnEpochs } from '../server/decisions.js'
+import { learnRenumberedIds } from '../server/decisions.js'
 import type { InternalQueries, InternalQuery } from '../server/internal-queries.js'
 import { type CheckRow, identityOf, observationOf, type PositionRow, type ServerIdentity } from '../server/position-query.js'
 import { type Connections, PIPELINED } from './connections.js'
@@ -107,7 +107,7 @@ export class MonitorConnection {
       const sentAt = this.#clock.now()
       const internalQuery = this.#cluster.needsDecisions(this.#node) ? internalQueries.check : internalQueries.position
       const { rows } = await this.#within(deadline, client.query<PositionRow>({ ...internalQuery }), client)
-      learnEpochs(identity.incarnation, rows[0]!.stored)
+      learnRenumberedIds(identity.incarnation, rows[0]!.stored)
       return observationOf(rows[0]!, identity, sentAt, this.#clock.now())
     } catch (error) {
       this.#close()

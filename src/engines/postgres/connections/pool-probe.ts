@@ -2,11 +2,11 @@
  * Asks a server for its position on a connection of the application's pool. The monitor does so while it has no
  * connection of its own: the server may be full, or refuse the monitor's user, while the pool works.
  */
-import type { Observation } from '../../../core/position/lineage.js'
+import type { Observation } from '../../../core/position/timeline.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { byDeadline } from '../driver/dialer.js'
 import { destroy, sendAndWait } from '../driver/driver.js'
-import { learnEpochs } from '../server/decisions.js'
+import { learnRenumberedIds } from '../server/decisions.js'
 import { type CheckRow, observationOf } from '../server/position-query.js'
 import type { Connections } from './connections.js'
 import type { Lease } from './lease.js'
@@ -48,7 +48,7 @@ export class PoolProbe {
     return this.onLease(async lease => {
       const sentAt = this.#clock.now()
       const row = (await sendAndWait(lease.connection, { ...lease.internalQueries.check })).rows[0] as CheckRow
-      learnEpochs(lease.incarnation, row.stored)
+      learnRenumberedIds(lease.incarnation, row.stored)
       return { row, seen: observationOf(row, lease.identity, sentAt, this.#clock.now()) }
     }, discard)
   }

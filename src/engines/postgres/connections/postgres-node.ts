@@ -7,7 +7,7 @@ import type { EngineNode, LatestAnswer } from '../../../core/execution/engine.js
 import type { Caller } from '../../../core/fairness/fair-queue.js'
 import { PoolTurns, type Withdraw } from '../../../core/fairness/pool-turns.js'
 import type { Node } from '../../../core/node/node.js'
-import type { Observation } from '../../../core/position/lineage.js'
+import type { Observation } from '../../../core/position/timeline.js'
 import type { Clock, Timer } from '../../../core/support/clock.js'
 import { keepAliveFor } from '../../../core/support/keep-alive.js'
 import { settleWithin } from '../../../core/support/settle-within.js'

@@ -8,7 +8,7 @@
  */
 import type { Cluster } from '../../../core/cluster/cluster.js'
 import type { Node } from '../../../core/node/node.js'
-import type { Observation } from '../../../core/position/lineage.js'
+import type { Observation } from '../../../core/position/timeline.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { ConfigurationError } from '../../../core/support/errors.js'
 import { LateError } from '../driver/dialer.js'

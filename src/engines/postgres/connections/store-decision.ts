@@ -70,8 +70,8 @@ async function raiseNote(client: pg.Client, decided: Decided): Promise<void> {
   if (includes((await readStored(client)).own, decided)) return
   // A role that was set for this connection may not change the settings of the user.
   await client.query(`SET LOCAL ROLE NONE; ${OWN_SETTINGS} SET lock_timeout = 0`)
-  const { number, epochs } = joined([(await readStored(client)).all, decided])
-  const note = [NOTE, number, ...epochs.map(epoch => epoch.toFixed(3))].join(' ')
+  const { number, renumberedIds } = joined([(await readStored(client)).all, decided])
+  const note = [NOTE, number, ...renumberedIds.map(timelineId => timelineId.toFixed(3))].join(' ')
   await client.query(`${OWN_SETTINGS} SET application_name = '${note}'; ${OWN_SETTINGS} RESET lock_timeout`)
 }
 

@@ -15,7 +15,7 @@
  */
 import type { LogAnswer, LogRequest } from '../../../core/execution/engine.js'
 import type { LogRecord } from '../../../core/execution/log-part.js'
-import type { Observation } from '../../../core/position/lineage.js'
+import type { Observation } from '../../../core/position/timeline.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { endOfLastRecord, formatLsn, parseLsn } from '../server/lsn.js'
 import { observationOf, type PositionRow } from '../server/position-query.js'

@@ -58,12 +58,12 @@ export function regionTable(onPrimary: PrimaryQuery, openSession: () => Postgres
   const query = monitorFirst(onPrimary, { name: 'tidemark_regions', advice: 'Grant it SELECT, INSERT and DELETE on that table' })
   let marks = 0
   return {
-    async begin(lineage) {
-      await query(BEGIN, [lineage])
+    async begin(timeline) {
+      await query(BEGIN, [timeline])
     },
-    async mark(lineage, offset) {
-      const timeline = Math.floor(Number(lineage.slice(lineage.lastIndexOf('/') + 1)))
-      const { rows } = await query(MARK, [lineage, formatLsn(offset), timeline.toString(16).toUpperCase().padStart(8, '0')])
+    async mark(timeline, offset) {
+      const timelineId = Math.floor(Number(timeline.slice(timeline.lastIndexOf('/') + 1)))
+      const { rows } = await query(MARK, [timeline, formatLsn(offset), timelineId.toString(16).toUpperCase().padStart(8, '0')])
       if (++marks % TIDY_AFTER === 0) await query(TIDY, [])
       const position = rows[0]?.position
       return position == null ? undefined : parseLsn(String(position))

@@ -1,7 +1,7 @@
 /** Sends one statement by its plan (`plan.ts`), and reads the server's position from the answers. */
 import type pg from 'pg'
-import type { Observation } from '../../../core/position/lineage.js'
 import { Position } from '../../../core/position/position.js'
+import type { Observation } from '../../../core/position/timeline.js'
 import type { Lease } from '../connections/lease.js'
 import type { PooledRow } from '../connections/pooler.js'
 import { hasAllAnswers } from '../driver/driver.js'

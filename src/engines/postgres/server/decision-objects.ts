@@ -9,8 +9,8 @@
 /** Decision 3 is the object `DECISIONS + 3`. */
 const DECISIONS = 1_953_064_000
 const MAX_DECISION = 999_999
-/** The new number 2.001 for timeline 2 is the object `EPOCHS + 2 * MAX_FRACTION + 1`. */
-const EPOCHS = 1_954_100_000
+/** The new number 2.001 for timeline 2 is the object `RENUMBERINGS + 2 * MAX_FRACTION + 1`. */
+const RENUMBERINGS = 1_954_100_000
 const MAX_FRACTION = 10
 const MAX_TIMELINE = 10_000
 /** More objects than this are the application's. */
@@ -24,7 +24,7 @@ const MAX_MISSING = 50
  */
 export const OBJECTS = `ARRAY(SELECT oid FROM pg_catalog.pg_largeobject_metadata
          WHERE oid OPERATOR(pg_catalog.>) '${DECISIONS - MAX_DECISION}'
-           AND oid OPERATOR(pg_catalog.<) '${EPOCHS + MAX_TIMELINE * MAX_FRACTION}' ORDER BY oid LIMIT ${MAX_OBJECTS + 1})`
+           AND oid OPERATOR(pg_catalog.<) '${RENUMBERINGS + MAX_TIMELINE * MAX_FRACTION}' ORDER BY oid LIMIT ${MAX_OBJECTS + 1})`
 
 /** An object holds either the number of a decision, or the new number of a timeline. */
 export interface DecisionObject {
@@ -43,16 +43,16 @@ export function decisionObjects(oids: readonly number[]): readonly DecisionObjec
     const number = oid - DECISIONS
     // An operator's decisions are multiples of 1000. All others count up from there, one by one.
     if (number > 0 && number <= MAX_DECISION) return number % 1_000 <= oids.length + MAX_MISSING ? [{ oid, number }] : []
-    const [timeline, fraction] = [Math.floor((oid - EPOCHS) / MAX_FRACTION), (oid - EPOCHS) % MAX_FRACTION]
+    const [timeline, fraction] = [Math.floor((oid - RENUMBERINGS) / MAX_FRACTION), (oid - RENUMBERINGS) % MAX_FRACTION]
     return timeline > 1 && fraction > 0 ? [{ oid, epoch: Number(`${timeline}.00${fraction}`) }] : []
   })
   return objects.length === oids.length ? objects : []
 }
 
 /** The numbers of the objects for a decision, as far as this form can express it. */
-export function oidsFor(number: number, epoch = 0): readonly number[] {
-  const fraction = Math.round((epoch % 1) * 1_000)
+export function oidsFor(number: number, timelineId = 0): readonly number[] {
+  const fraction = Math.round((timelineId % 1) * 1_000)
   const oids = number > 0 && number <= MAX_DECISION ? [DECISIONS + number] : []
-  const fits = epoch < MAX_TIMELINE && fraction > 0 && fraction < MAX_FRACTION
-  return fits ? [...oids, EPOCHS + Math.floor(epoch) * MAX_FRACTION + fraction] : oids
+  const fits = timelineId < MAX_TIMELINE && fraction > 0 && fraction < MAX_FRACTION
+  return fits ? [...oids, RENUMBERINGS + Math.floor(timelineId) * MAX_FRACTION + fraction] : oids
 }

@@ -29,7 +29,7 @@ export const STORED = `pg_catalog.concat(${OBJECTS},
 /** The number of the newest decision (0: none), and the new numbers of timelines. */
 export interface Decided {
   readonly number: number
-  readonly epochs: readonly number[]
+  readonly renumberedIds: readonly number[]
 }
 
 export interface Stored {
@@ -43,26 +43,26 @@ export interface Stored {
 /** Reads the column `stored`. */
 export function parseStored(stored: string): Stored {
   const objects = decisionObjects((stored.slice(0, stored.indexOf('}')).match(/\d+/g) ?? []).map(Number))
-  const notes = [...stored.matchAll(NOTES)].map(([, isOwn, number, epochs]) => ({
+  const notes = [...stored.matchAll(NOTES)].map(([, isOwn, number, renumberedIds]) => ({
     isOwn: isOwn === 't',
     number: Number(number),
-    epochs: epochs!.split(' ').slice(1).map(Number),
+    renumberedIds: renumberedIds!.split(' ').slice(1).map(Number),
   }))
   return { all: joined([...notes, ...objects.map(decidedBy)]), own: joined(notes.filter(({ isOwn }) => isOwn)), objects }
 }
 
 export function decidedBy({ number = 0, epoch }: { readonly number?: number; readonly epoch?: number | undefined }): Decided {
-  return { number, epochs: epoch === undefined ? [] : [epoch] }
+  return { number, renumberedIds: epoch === undefined ? [] : [epoch] }
 }
 
 export function joined(all: readonly Decided[]): Decided {
-  const epochs = [...new Set(all.flatMap(each => each.epochs))].sort((a, b) => a - b)
-  return { number: Math.max(0, ...all.map(({ number }) => number)), epochs }
+  const renumberedIds = [...new Set(all.flatMap(each => each.renumberedIds))].sort((a, b) => a - b)
+  return { number: Math.max(0, ...all.map(({ number }) => number)), renumberedIds }
 }
 
 /** Whether `one` says all that `other` says. */
 export function includes(one: Decided, other: Decided): boolean {
-  return one.number >= other.number && other.epochs.every(epoch => one.epochs.includes(epoch))
+  return one.number >= other.number && other.renumberedIds.every(timelineId => one.renumberedIds.includes(timelineId))
 }
 
 /** The number of the newest decision in the column `stored`. 0: there is none. */
@@ -75,17 +75,17 @@ export function newestDecision(stored: string): number {
  * incarnation (its life since the last restart) and the timeline's old number. A server's answer stays true until the
  * server restarts.
  */
-const epochs = new RecentMap<string, number>(1_000)
+const renumberedIds = new RecentMap<string, number>(1_000)
 
 /** Remembers the new numbers of timelines in the column `stored`. */
-export function learnEpochs(incarnation: string, stored = ''): void {
-  for (const epoch of parseStored(stored).all.epochs) {
-    const key = `${incarnation}/${Math.floor(epoch)}`
-    epochs.set(key, Math.max(epoch, epochs.get(key) ?? 0))
+export function learnRenumberedIds(incarnation: string, stored = ''): void {
+  for (const timelineId of parseStored(stored).all.renumberedIds) {
+    const key = `${incarnation}/${Math.floor(timelineId)}`
+    renumberedIds.set(key, Math.max(timelineId, renumberedIds.get(key) ?? 0))
   }
 }
 
 /** Returns the number of a timeline: the new one if Tidemark has renumbered it (2.001 in place of 2). */
-export function epochOf(incarnation: string, timeline: number): number {
-  return epochs.get(`${incarnation}/${timeline}`) ?? timeline
+export function timelineIdOf(incarnation: string, timeline: number): number {
+  return renumberedIds.get(`${incarnation}/${timeline}`) ?? timeline
 }

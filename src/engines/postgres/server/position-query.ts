@@ -1,10 +1,10 @@
 /** Reads a PostgreSQL server's answers about its identity and its position. `internal-queries.ts` has the queries. */
-import type { Observation } from '../../../core/position/lineage.js'
+import type { Observation } from '../../../core/position/timeline.js'
 import { ConfigurationError } from '../../../core/support/errors.js'
 import type { SearchPath } from '../statement/index.js'
 import { type Answerer, isSameIncarnation, ServerReplacedError } from './answerer.js'
 import type { ViewRow } from './connection-view.js'
-import { epochOf, learnEpochs, newestDecision } from './decisions.js'
+import { learnRenumberedIds, newestDecision, timelineIdOf } from './decisions.js'
 import { noteFlushed } from './flushed-lsn.js'
 import type { FunctionSchema } from './grants.js'
 import { endOfLastRecord, parseLsn, type WalGeometry } from './lsn.js'
@@ -103,7 +103,7 @@ export function identityOf(row: CheckRow): ServerIdentity {
     )
   }
   const { system, incarnation, pid } = row
-  learnEpochs(incarnation, row.stored)
+  learnRenumberedIds(incarnation, row.stored)
   return {
     system,
     incarnation,
@@ -144,7 +144,9 @@ export function observationOf(
     promotion: !row.recovering && row.received ? String(startOf(identity.incarnation).startedAt) : undefined,
     refusal: identity.refusal,
     epoch:
-      row.timeline === null ? undefined : epochOf(identity.incarnation, parseTimeline(row.timeline, row.recovering ? 10 : 16)),
+      row.timeline === null
+        ? undefined
+        : timelineIdOf(identity.incarnation, parseTimeline(row.timeline, row.recovering ? 10 : 16)),
     applied: applied !== undefined && !row.recovering ? endOfLastRecord(applied, identity) : applied,
     flushed: row.flushed ? parseLsn(row.flushed) : undefined,
     tornAt: row.recovering && row.received && applied ? tornAt(parseLsn(row.received), applied, identity) : undefined,

@@ -19,8 +19,9 @@
  * being replayed, and x itself is the bound. A record may also come from the archive or from disk, before the
  * receiver starts. Its replay has ended before the receiver runs, so x includes it.
  */
-import { lineageOf } from '../../../core/position/lineage.js'
+
 import { Position } from '../../../core/position/position.js'
+import { lineageOf } from '../../../core/position/timeline.js'
 import { parseLsn } from './lsn.js'
 import { type CheckRow, identityOf, observationOf, type PositionRow, type ServerIdentity } from './position-query.js'
 

@@ -1,5 +1,5 @@
 /**
- * What an engine reports about a node, and the names of histories (lineages).
+ * What an engine reports about a node, and the names of timelines.
  *
  * The core never talks to a database itself. An engine, the part for one kind of database, asks each node for its
  * position. It returns an {@link Observation}.
@@ -91,11 +91,11 @@ export interface Executed {
 }
 
 /**
- * Returns a new number for a history that has reported `epoch`, because another history already has that
+ * Returns a new number for a history that has reported `timelineId`, because another history already has that
  * number. The result is a fraction, such as 2.001 for 2. No promotion ever chooses a fraction.
  */
-export function renumbered(epoch: number): number {
-  return Number((epoch + 0.001).toFixed(3))
+export function renumbered(timelineId: number): number {
+  return Number((timelineId + 0.001).toFixed(3))
 }
 
 /** The name that positions use for the timeline `epoch` of `system`. See `position.ts`. */
@@ -103,34 +103,36 @@ export function lineageOf(system: string, epoch: number): string {
   return `${system}/${epoch}`
 }
 
-/** The name for positions that were cut off from the end of `lineage`. No server writes a timeline 0. */
-export function cutOffFrom(lineage: string): string {
-  return lineageOf(lineage.slice(0, lineage.lastIndexOf('/')), 0)
+/** The name for positions that were cut off from the end of `timeline`. No server writes a timeline 0. */
+export function cutOffFrom(timeline: string): string {
+  return lineageOf(timeline.slice(0, timeline.lastIndexOf('/')), 0)
 }
 
 /**
  * Splits the name of a history into the database system and the number of the history. `undefined` when
  * {@link lineageOf} did not make the name.
  */
-export function parseLineage(lineage: string): { readonly system: string; readonly epoch: number } | undefined {
-  const slash = lineage.lastIndexOf('/')
-  const epoch = Number(lineage.slice(slash + 1))
-  return slash < 0 || !(epoch >= 0 && epoch <= Number.MAX_SAFE_INTEGER) ? undefined : { system: lineage.slice(0, slash), epoch }
+export function splitTimeline(timeline: string): { readonly system: string; readonly timelineId: number } | undefined {
+  const slash = timeline.lastIndexOf('/')
+  const timelineId = Number(timeline.slice(slash + 1))
+  return slash < 0 || !(timelineId >= 0 && timelineId <= Number.MAX_SAFE_INTEGER)
+    ? undefined
+    : { system: timeline.slice(0, slash), timelineId }
 }
 
-/** Whether `lineage` and `than` are histories of the same system, and `lineage` is the later one. */
-export function isLater(lineage: string, than: string | undefined): boolean {
+/** Whether `timeline` and `than` are histories of the same system, and `timeline` is the later one. */
+export function isLater(timeline: string, than: string | undefined): boolean {
   // This function runs for every node with every answer. Comparing the texts first avoids parsing them in
   // almost all cases.
-  if (than === undefined || lineage === than || !lineage.startsWith(than.slice(0, than.lastIndexOf('/') + 1))) return false
-  const a = parseLineage(lineage)
-  const b = parseLineage(than)
-  return a !== undefined && b !== undefined && a.system === b.system && a.epoch > b.epoch
+  if (than === undefined || timeline === than || !timeline.startsWith(than.slice(0, than.lastIndexOf('/') + 1))) return false
+  const a = splitTimeline(timeline)
+  const b = splitTimeline(than)
+  return a !== undefined && b !== undefined && a.system === b.system && a.timelineId > b.timelineId
 }
 
-/** Whether a node's answer proves that the node had applied the history `lineage` up to `offset`. */
-export function hadApplied({ system, epoch, applied }: Observation, lineage: string, offset: bigint): boolean {
-  return epoch !== undefined && applied !== undefined && lineageOf(system, epoch) === lineage && applied >= offset
+/** Whether a node's answer proves that the node had applied `timeline` up to `offset`. */
+export function hadApplied({ system, epoch, applied }: Observation, timeline: string, offset: bigint): boolean {
+  return epoch !== undefined && applied !== undefined && lineageOf(system, epoch) === timeline && applied >= offset
 }
 
 /**
@@ -143,6 +145,6 @@ export type Probe = (nodeId: string, timeoutMs: number) => Promise<Observation>
 export const ORIGIN_CHARACTERS = 8
 
 /** The part of a timeline's name that identifies the incarnation. `undefined`: {@link lineageIn} did not make the name. */
-export function incarnationPart(lineage: string): string | undefined {
-  return lineage[ORIGIN_CHARACTERS] === '.' ? lineage.slice(ORIGIN_CHARACTERS + 1) : undefined
+export function incarnationPart(timeline: string): string | undefined {
+  return timeline[ORIGIN_CHARACTERS] === '.' ? timeline.slice(ORIGIN_CHARACTERS + 1) : undefined
 }
