@@ -15,7 +15,7 @@ const SCHEMA = `create role app login password 'secret'; create table items (id 
   insert into items values (1), (2), (3); grant all on items to app`
 const END = Buffer.concat([wire.SYNC, wire.TERMINATE]).toString('latin1')
 /** Behind these, reads need wait for neither a position nor a connection. */
-const TO_SHORT_WAY = ['set tidemark.guarantee = eventual', 'select count(*) from items']
+const TO_FAST_PATH = ['set tidemark.guarantee = eventual', 'select count(*) from items']
   .map(text => wire.query(text).toString('latin1'))
   .join('')
 
@@ -55,7 +55,7 @@ export async function openProxyTarget(): Promise<Target<ProxyCase> | undefined> 
   }
 
   const requests = fc.array(wellFormed, { minLength: 1, maxLength: 8 })
-  const onEitherWay = (bytes: fc.Arbitrary<string>) => fc.tuple(fc.constantFrom('', TO_SHORT_WAY), bytes).map(all => all.join(''))
+  const onEitherWay = (bytes: fc.Arbitrary<string>) => fc.tuple(fc.constantFrom('', TO_FAST_PATH), bytes).map(all => all.join(''))
   return {
     name: 'proxy',
     seen,
@@ -67,9 +67,9 @@ export async function openProxyTarget(): Promise<Target<ProxyCase> | undefined> 
       fc.tuple(fc.constant('requests'), onEitherWay(requests.map(all => all.join('')))),
     ),
     async check(input) {
-      const { reads } = proxy.shortWay
+      const { reads } = proxy.fastPath
       const finding = await play(input)
-      seen.count('reads on the short way', proxy.shortWay.reads - reads)
+      seen.count('reads on the fast path', proxy.fastPath.reads - reads)
       return finding ?? ((await isServed(bystander)) ? undefined : { kind: 'crash', message: 'another client is not served' })
     },
     async close() {

@@ -8,12 +8,12 @@
  * - **Behind a balanced address**, the proxy has its own connection to each server. Its answer counts
  *   for a client's socket to the same postmaster, if it was asked for after that socket was opened
  *   (`backend/balanced.ts`).
- * - **The proxy's own connections give way.** It sees a database's lock in `pg_locks`, whoever wants
- *   to drop or copy it (`backend/give-way.ts`).
+ * - **The proxy's own connections vacate a locked database.** It sees a database's lock in `pg_locks`, whoever wants
+ *   to drop or copy it (`backend/vacate-database.ts`).
  * - **A client changes servers only while no answer is outstanding** (`client/router.ts`). Writes pass
  *   once, untouched. A replica's answer is held until it is whole or long, so another server can take over.
- * - **The short way is the usual way without its waits** (`client/replica-read.ts`). A known read on a ready
- *   connection calls both halves of `Reading`, and makes no promise. A separate fast path would need a
+ * - **The fast path is the usual path without its waits** (`client/replica-read.ts`). A known read on a ready
+ *   connection calls both halves of `Reading`, and makes no promise. A separate implementation would need a
  *   second copy of every check. Verdicts on texts and settings stand until something changes them; the
  *   fence and the ladder are judged for each read.
  * - **Settings are asked of the primary's session, not inferred** (`client/session-state.ts`).
@@ -61,12 +61,12 @@ import { Catalogs } from './backend/catalogs.js'
 import { Connector, type ProxyDatabase } from './backend/connector.js'
 import type { Context } from './backend/context.js'
 import { proxyEngine } from './backend/engine.js'
-import { GiveWay } from './backend/give-way.js'
 import { LockWaits } from './backend/lock-waits.js'
 import { Secrets } from './backend/secrets.js'
 import { ServerList } from './backend/server-list.js'
 import { ServerSettings } from './backend/server-settings.js'
 import { watchUnusedReplicas } from './backend/unused-replicas.js'
+import { DatabaseVacater } from './backend/vacate-database.js'
 import { ClientSession } from './client/client-session.js'
 import type { Login } from './login/open-server.js'
 import { ownDriver } from './own-driver.js'
@@ -113,7 +113,7 @@ export interface BackendOptions extends ServerUrls, Pick<TidemarkConfig, Shared 
 export interface Backend {
   /** For metrics and the dashboard. */
   readonly db: Observed & Pick<ProxyDatabase, 'explain'>
-  readonly shortWay: Readonly<Context['shortWay']>
+  readonly fastPath: Readonly<Context['fastPath']>
   /** The counts of {@link Context.countFailure}, by SQLSTATE. */
   readonly failures: ReadonlyMap<string, number>
   /** Opens the client's connection to the primary. Rejects with a {@link Refusal}. */
@@ -152,8 +152,8 @@ export async function openBackend(options: BackendOptions): Promise<Backend> {
     nodeSpecs({ ...config, nodes: [...urls.nodes, ...(urls.balanced ?? []).map(url => ({ url, balanced: true }))] }, driver)
   const specs = specsOf(options)
   const { connectTimeoutMs = DEFAULTS.connectTimeoutMs, pollTimeoutMs = DATABASE_DEFAULTS.pollTimeoutMs } = config
-  let giveWay: GiveWay | undefined
-  const place = { refuge: () => giveWay?.refuge, onDropped: async () => giveWay?.leave() }
+  let vacater: DatabaseVacater | undefined
+  const place = { refuge: () => vacater?.refuge, onDropped: async () => vacater?.leave() }
   const parts = { driver, clock: systemClock, waitMs, connectTimeoutMs, pollTimeoutMs, ...place }
   const engine = postgresEngine(driver, systemClock, config, undefined, () => catalogs.main.classifier.invalidate())
   const database: ProxyDatabase = new Database(proxyEngine(engine, parts), specs, config)
@@ -170,7 +170,7 @@ export async function openBackend(options: BackendOptions): Promise<Backend> {
     catalogs,
     serverSettings: new ServerSettings(database),
     lockWaits: new LockWaits(database),
-    shortWay: { reads: 0 },
+    fastPath: { reads: 0 },
     writes: { certain: 0, uncertain: 0 },
     countFailure: code => void failures.set(code, (failures.get(code) ?? 0) + 1),
     statementsOf: login => statements.memo(`${login.user}\0${login.database}`),
@@ -190,7 +190,7 @@ export async function openBackend(options: BackendOptions): Promise<Backend> {
     await close()
     throw error
   })
-  giveWay = new GiveWay(database, catalogs, driver)
+  vacater = new DatabaseVacater(database, catalogs, driver)
   watchCollations(
     database.cluster,
     node => database.executor.context.nodes.get(node)?.own,
@@ -200,7 +200,7 @@ export async function openBackend(options: BackendOptions): Promise<Backend> {
   return {
     db: observed(context),
     failures,
-    shortWay: context.shortWay,
+    fastPath: context.fastPath,
     connect: (login, signal) => connect(context, login, signal),
     secretOf: (query, user) => secrets.lookUp(query, user),
     replaceServers: urls => servers.replace(specsOf(urls)),

@@ -48,8 +48,8 @@ export interface RunningProxy {
   /** The first server's URL, with the proxy's address and without options. It holds the password. */
   readonly url: string
   readonly db: Backend['db']
-  /** Shows that a test has taken the short way. */
-  readonly shortWay: Backend['shortWay']
+  /** Shows that a test has taken the fast path. */
+  readonly fastPath: Backend['fastPath']
   readonly failures: Backend['failures']
   readonly listener: Pick<Listener, 'clients' | 'refusals'>
   /**
@@ -121,7 +121,7 @@ export async function openProxy(options: ProxyOptions): Promise<RunningProxy> {
     port: address.port,
     url: `postgres://${login}@${shown}:${address.port}/${path}`,
     db: backend.db,
-    shortWay: backend.shortWay,
+    fastPath: backend.fastPath,
     failures: backend.failures,
     listener,
     reload(values) {

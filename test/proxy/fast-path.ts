@@ -23,9 +23,9 @@ export class FastPath {
   async take<T>(read: () => Promise<T>, before?: () => Promise<unknown>): Promise<T> {
     for (;;) {
       await before?.()
-      const { reads } = this.proxy.shortWay
+      const { reads } = this.proxy.fastPath
       const result = await read()
-      if (this.proxy.shortWay.reads > reads) return result
+      if (this.proxy.fastPath.reads > reads) return result
     }
   }
 

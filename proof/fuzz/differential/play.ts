@@ -79,7 +79,7 @@ export async function play(stage: Stage, scenario: Scenario, seen: Tally): Promi
     throw error
   } finally {
     player.close()
-    seen.count('reads on the short way', proxy.shortWay.reads)
+    seen.count('reads on the fast path', proxy.fastPath.reads)
     await proxy.close()
   }
 }

@@ -51,11 +51,11 @@ export class Decisions {
   }
 
   start(): void {
-    this.#look()
-    this.#cluster.onChange(() => this.#look())
+    this.#update()
+    this.#cluster.onChange(() => this.#update())
   }
 
-  #look(): void {
+  #update(): void {
     const { decision } = this.#cluster
     if (decision !== undefined && !this.#isBusy && this.#clock.now() >= this.#notBefore) void this.#store(decision)
   }

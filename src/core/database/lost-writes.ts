@@ -55,7 +55,7 @@ export class LostWrites {
   }
 
   /** Writes the log line about lost writes when it is due. */
-  look(now: number): void {
+  update(now: number): void {
     if (this.#count > 0 && now >= this.#dueAt) this.flush()
   }
 

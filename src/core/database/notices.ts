@@ -70,9 +70,9 @@ export class Notices {
       if (this.#cluster.isIncomplete) return
       const now = this.#clock.now()
       this.#logLimitation(node)
-      primaries.look(node)
-      outages.look(node, now)
-      this.lostWrites.look(now)
+      primaries.update(node)
+      outages.update(node, now)
+      this.lostWrites.update(now)
     })
     const stopListening = listen(this.#cluster.name, {
       'tidemark:token-rejected': ({ reason }) => {

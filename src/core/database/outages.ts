@@ -73,17 +73,17 @@ export class Outages {
   }
 
   /** Logs problems that have begun or ended. Call it when `node` has answered, or failed to. */
-  look(node: Node, now: number): void {
-    this.#lookAtWrites(now)
-    this.#lookAtReaders(now)
+  update(node: Node, now: number): void {
+    this.#updateWrites(now)
+    this.#updateReaders(now)
     if (!this.#cluster.nodes.includes(node)) {
       this.#nodes.delete(node)
       return
     }
     const { unusable, behind } = this.#outagesOf(node)
-    this.#lookAtUse(node, unusable, now)
-    this.#lookAtLag(node, behind, now)
-    if (node.balanced) for (const server of node.servers.present(now)) this.#lookBehind(node, server, now)
+    this.#updateUsability(node, unusable, now)
+    this.#updateLag(node, behind, now)
+    if (node.balanced) for (const server of node.servers.present(now)) this.#updateBalancedServer(node, server, now)
   }
 
   /** The problems of one node. A new node that is not usable causes no log line: `addNode` has warned of it. */
@@ -95,7 +95,7 @@ export class Outages {
     return created
   }
 
-  #lookAtWrites(now: number): void {
+  #updateWrites(now: number): void {
     const { primary, writable } = this.#cluster
     if (!this.#unwritable.update(Number(!writable), now)) return
     if (writable) this.#log.info(`writes work again${primary === undefined ? '' : `: ${primary.id} is the primary`}`)
@@ -108,7 +108,7 @@ export class Outages {
   }
 
   /** Checks whether readers who have written nothing see old data. That happens only when every replica is far behind. */
-  #lookAtReaders(now: number): void {
+  #updateReaders(now: number): void {
     const replicas = this.#cluster.nodes.filter(({ role, usable }) => usable && role === 'replica')
     if (replicas.length === 0 || !this.#cluster.writable || !this.#usesReplicas()) {
       this.#old.skip()
@@ -133,7 +133,7 @@ export class Outages {
   }
 
   /** The line comes at once: when its connections are closed, the server may not be seen again. */
-  #lookBehind(node: Node, server: KnownServer, now: number): void {
+  #updateBalancedServer(node: Node, server: KnownServer, now: number): void {
     const { maxLagMs } = this.#cluster.lagLimits
     const unfit = this.#unfit.get(server) ?? outage(false)
     this.#unfit.set(server, unfit)
@@ -146,7 +146,7 @@ export class Outages {
     unfit.set(true)
   }
 
-  #lookAtUse(node: Node, unusable: Hysteresis, now: number): void {
+  #updateUsability(node: Node, unusable: Hysteresis, now: number): void {
     // `primaries.ts` tells of a new primary, and at once of a refused node. The end of a refusal is told here.
     if (node === this.#cluster.primary) unusable.set(false)
     else if (refusalOf(node, this.#cluster) !== undefined) unusable.set(true)
@@ -160,7 +160,7 @@ export class Outages {
     }
   }
 
-  #lookAtLag(node: Node, behind: Hysteresis, now: number): void {
+  #updateLag(node: Node, behind: Hysteresis, now: number): void {
     // Without a primary, the age of its last known position grows for every node.
     if (!node.usable || node.role !== 'replica' || node.balanced || !this.#cluster.writable) behind.skip()
     else if (behind.update(stalenessOf(node, this.#cluster, now), now)) {

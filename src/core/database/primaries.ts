@@ -28,7 +28,7 @@ export class Primaries {
   }
 
   /** Logs a new primary, a dispute, or a refused server. Call it when `node` has answered, or failed to. */
-  look(node: Node): void {
+  update(node: Node): void {
     const { primary, isContested, nodes, dispute, system } = this.#cluster
     // A primary that refuses position queries names no system, and has a line of its own.
     if (system !== this.#system && primary !== undefined && primary.refusal === undefined) {

@@ -67,7 +67,7 @@ export class InFlight<L extends Lease> {
   constructor(cluster: Cluster, cut: (node: Node, lease: L, reason?: Error) => void) {
     this.#cluster = cluster
     this.#cut = cut
-    cluster.onChange(node => this.#look(node))
+    cluster.onChange(node => this.#update(node))
   }
 
   /** How many connections are in use, or waited for. */
@@ -147,7 +147,7 @@ export class InFlight<L extends Lease> {
     })
   }
 
-  #look(changed: Node): void {
+  #update(changed: Node): void {
     const { primary, lineage } = this.#cluster
     if (!changed.reachable && changed !== primary) {
       this.#end(use => use.movesOn && use.node === changed)

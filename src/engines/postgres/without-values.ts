@@ -48,10 +48,10 @@ export function withoutValues(text: string, orParameters = false): string | unde
 
     at = endOfToken(text, start, code, wordStart)
     if (at === 0) return undefined
-    const standIn = standInFor(text, start, at, code, orParameters)
-    if (standIn === undefined) continue
+    const placeholder = placeholderFor(text, start, at, code, orParameters)
+    if (placeholder === undefined) continue
 
-    result += text.slice(copied, start) + standIn
+    result += text.slice(copied, start) + placeholder
     copied = at
     values++
   }
@@ -73,7 +73,7 @@ function endOfToken(text: string, start: number, code: number, wordStart: number
 }
 
 /** What replaces the token from `start` to `end`. `undefined`: it stays. */
-function standInFor(text: string, start: number, end: number, code: number, orParameters: boolean): string | undefined {
+function placeholderFor(text: string, start: number, end: number, code: number, orParameters: boolean): string | undefined {
   // `0x1F` and `1e5` stay as they are.
   if (isDigit(code)) return isLetter(text.charCodeAt(end)) ? undefined : '1'
   if (code === QUOTE) return stringFor(text, start, end)

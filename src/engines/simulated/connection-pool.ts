@@ -24,12 +24,12 @@ export class SimulatedLease implements Lease {
   identity!: ServerIdentity
   role!: Role
   writes: string | undefined
-  readonly #giveBack: (lease: SimulatedLease, discard: boolean) => void
+  readonly #returnToPool: (lease: SimulatedLease, discard: boolean) => void
 
-  constructor(connection: Connection, cluster: Cluster, giveBack: (lease: SimulatedLease, discard: boolean) => void) {
+  constructor(connection: Connection, cluster: Cluster, returnToPool: (lease: SimulatedLease, discard: boolean) => void) {
     this.connection = connection
     this.cluster = cluster
-    this.#giveBack = giveBack
+    this.#returnToPool = returnToPool
   }
 
   get incarnation(): string {
@@ -43,7 +43,7 @@ export class SimulatedLease implements Lease {
   }
 
   release(discard = false): void {
-    this.#giveBack(this, discard)
+    this.#returnToPool(this, discard)
   }
 }
 
@@ -179,7 +179,7 @@ export class ConnectionPool {
   async #prepare(known: SimulatedLease | undefined): Promise<SimulatedLease> {
     const { clock, cluster, node, connectTimeoutMs, open } = this.#options
     const connection = known?.connection ?? open()
-    const lease = known ?? new SimulatedLease(connection, cluster, this.#giveBack)
+    const lease = known ?? new SimulatedLease(connection, cluster, this.#returnToPool)
     const timer = clock.setTimer(() => connection.destroy(`${node.id} did not answer in time`), connectTimeoutMs)
     try {
       await connection.opened
@@ -198,7 +198,7 @@ export class ConnectionPool {
     }
   }
 
-  readonly #giveBack = (lease: SimulatedLease, discard: boolean): void => {
+  readonly #returnToPool = (lease: SimulatedLease, discard: boolean): void => {
     if (!this.#inUse.delete(lease)) throw new Error('a lease is released once')
     if (this.#inUse.size === 0) this.#onQuiet?.()
     if (discard || this.#closed) lease.connection.destroy()

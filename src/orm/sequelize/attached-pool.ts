@@ -67,11 +67,11 @@ export class AttachedPool implements Pool {
   }
 
   release(connection: SequelizeConnection): void {
-    if (!this.#giveBack(connection, connection._invalid === true)) this.#ownPoolOf(connection)?.release(connection)
+    if (!this.#returnToPool(connection, connection._invalid === true)) this.#ownPoolOf(connection)?.release(connection)
   }
 
   async destroy(connection: SequelizeConnection): Promise<void> {
-    if (!this.#giveBack(connection, true)) await this.#ownPoolOf(connection)?.destroy(connection)
+    if (!this.#returnToPool(connection, true)) await this.#ownPoolOf(connection)?.destroy(connection)
   }
 
   drain(): Promise<unknown> {
@@ -94,7 +94,7 @@ export class AttachedPool implements Pool {
     return () => events.off('error', onError)
   }
 
-  #giveBack(connection: SequelizeConnection, discard: boolean): boolean {
+  #returnToPool(connection: SequelizeConnection, discard: boolean): boolean {
     this.#cleanups.get(connection)?.()
     this.#cleanups.delete(connection)
     return this.#attachment.release(connection, discard)

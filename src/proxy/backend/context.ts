@@ -14,7 +14,7 @@ export interface Context {
   readonly serverSettings: ServerSettings
   readonly lockWaits: LockWaits
   /** How many reads were sent to a replica without any wait (`client/replica-read.ts`). */
-  readonly shortWay: { reads: number }
+  readonly fastPath: { reads: number }
   /** Writes that were committed, and writes whose answer was lost. The core does not see them pass. */
   readonly writes: { certain: number; uncertain: number }
   /** Counts an error that a client gets after its login, and that its statement has not caused. `code`: the SQLSTATE. */

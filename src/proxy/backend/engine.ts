@@ -50,7 +50,7 @@ type Postgres = Engine<PostgresNodeSpec, PostgresNode>
 
 export interface ProxyEngineParts extends Omit<BalancedParts, 'cluster' | 'node' | 'dial'> {
   readonly driver: Driver
-  /** The database for the proxy's own connections while they must stay out of the URLs' one (`give-way.ts`). */
+  /** The database for the proxy's own connections while they must stay out of the URLs' one (`vacate-database.ts`). */
   refuge(): string | undefined
   /** The primary lacks the URLs' database. Resolves when there is a refuge, or none can be had. */
   onDropped(): Promise<void>

@@ -1,7 +1,7 @@
 /**
  * One request that a replica may serve. The core chooses the server and judges its answer (`core/read/reading.ts`).
  *
- * **The short way.** As a rule nothing must be waited for: the fence is known, a replica has it, and the client's connection
+ * **The fast path.** As a rule nothing must be waited for: the fence is known, a replica has it, and the client's connection
  * there is ready. Then the request leaves in the call in which it has arrived, and so does the answer. No check is skipped,
  * and no promise is made. A read that must wait goes through the same steps, and pauses between them.
  */
@@ -76,7 +76,7 @@ export class ReplicaRead {
     this.#onEnd = onEnd
   }
 
-  /** Returns whether the read has taken the short way. `signal` takes it out of the core's queues. */
+  /** Returns whether the read has taken the fast path. `signal` takes it out of the core's queues. */
   start(signal: AbortSignal): boolean {
     const { client } = this
     const isUncounted = onlyPrepares(this.request)

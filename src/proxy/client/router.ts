@@ -254,7 +254,7 @@ export class Router {
 
     const canStart = isDecided && refreshing === undefined && state.settings !== undefined && !primary.isClosed
     if (canStart) {
-      if (this.#startRead(request, primary, destination.settings, onPrimary)) context.shortWay.reads++
+      if (this.#startRead(request, primary, destination.settings, onPrimary)) context.fastPath.reads++
       return UNDER_WAY
     }
 

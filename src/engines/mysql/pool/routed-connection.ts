@@ -13,8 +13,8 @@ import type { Request, Result } from '../driver/request.js'
 import { Checkout, type CheckoutOptions } from './checkout.js'
 import { Flow, type Method, RoutedQuery } from './routed-query.js'
 import { applySettings, changedSettings, copyOf, SETTINGS } from './settings.js'
-import { dropStandIn, forStandIns, newStandIn } from './stand-in-id.js'
 import type { Template } from './template.js'
+import { dropVirtualThreadId, interceptKill, newVirtualThreadId } from './virtual-thread-id.js'
 
 export interface RoutedConnectionOptions extends Pick<CheckoutOptions, 'statements' | 'scope'> {
   readonly driver: Driver
@@ -66,8 +66,8 @@ export class RoutedConnection extends EventEmitter {
 
   get threadId(): number {
     if (this.checkout.pinIfOnPrimary()) return this.checkout.connection!.threadId
-    this.#threadId ??= newStandIn(terminate => this.checkout.cancel(terminate))
-    if (this.checkout.isReleased && !this.checkout.isBusy) dropStandIn(this.#threadId)
+    this.#threadId ??= newVirtualThreadId(terminate => this.checkout.cancel(terminate))
+    if (this.checkout.isReleased && !this.checkout.isBusy) dropVirtualThreadId(this.#threadId)
     return this.#threadId
   }
 
@@ -162,7 +162,7 @@ export class RoutedConnection extends EventEmitter {
 
   /** Statements that are under way still run. */
   release(): void {
-    this.#giveBack(false)
+    this.#returnToPool(false)
   }
 
   /** As in mysql2, this releases a connection of a pool. With the option `gracefulEnd`, it closes it. */
@@ -175,7 +175,7 @@ export class RoutedConnection extends EventEmitter {
   destroy(): void {
     this.#isClosed = true
     if (!this.checkout.isReleased && this.checkout.connection === undefined) void this.checkout.cancel(false)
-    this.#giveBack(true)
+    this.#returnToPool(true)
   }
 
   close(): void {
@@ -189,7 +189,7 @@ export class RoutedConnection extends EventEmitter {
       changedSettings(this.config, this.#options.template.config.connectionConfig),
       this.#flow,
     )
-    return query.follow(this.#run(forStandIns(query)), error => this.emit('error', error))
+    return query.follow(this.#run(interceptKill(query)), error => this.emit('error', error))
   }
 
   #run(request: Request): Promise<Result> {
@@ -227,12 +227,12 @@ export class RoutedConnection extends EventEmitter {
     this.emit('error', error)
   }
 
-  #giveBack(discard: boolean): void {
+  #returnToPool(discard: boolean): void {
     if (this.checkout.isReleased) return
     this.checkout.releaseClient(discard)
     if (this.#threadId === undefined && this.#options.onEnd === undefined && !this.checkout.isBusy) return
     void this.checkout.settled.then(() => {
-      if (this.#threadId !== undefined) dropStandIn(this.#threadId)
+      if (this.#threadId !== undefined) dropVirtualThreadId(this.#threadId)
       this.#options.onEnd?.()
     })
   }

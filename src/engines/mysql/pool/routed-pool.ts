@@ -15,8 +15,8 @@ import type { Statements } from '../send/statements.js'
 import { RoutedConnection } from './routed-connection.js'
 import { type Method, RoutedQuery } from './routed-query.js'
 import { changedSettings, copyOf } from './settings.js'
-import { forStandIns } from './stand-in-id.js'
 import { type PoolConfig, Template } from './template.js'
+import { interceptKill } from './virtual-thread-id.js'
 
 export interface RoutedPoolOptions extends PoolParts<Statements, MysqlNode> {
   readonly driver: Driver
@@ -132,7 +132,7 @@ export class RoutedPool extends EventEmitter {
       args,
       changedSettings(this.config.connectionConfig, this.template.config.connectionConfig),
     )
-    return query.follow(this.#run(forStandIns(query)))
+    return query.follow(this.#run(interceptKill(query)))
   }
 
   #run(request: Request): Promise<Result> {

@@ -18,7 +18,7 @@ interface Part {
   /** -1: it is not closed. */
   readonly end: number
   /** `undefined`: the part stays as it is. */
-  readonly standIn: string | undefined
+  readonly placeholder: string | undefined
 }
 
 /** A list of values becomes one value. Returns `text` itself if it is not certain where its strings end. */
@@ -29,14 +29,14 @@ export function shapeOf(text: string): string {
   let copied = 0
   let previous: string | undefined
   for (let at = skipUnchanged(text, 0); at < text.length; ) {
-    const { end, standIn } = partAt(text, at)
+    const { end, placeholder } = partAt(text, at)
     if (end < 0) return text
 
-    if (standIn !== undefined) {
+    if (placeholder !== undefined) {
       const between = text.slice(copied, at)
-      const continuesList = standIn === previous && standIn !== EMPTY_COMMENT && COMMA.test(between)
-      if (!continuesList) shape += between + standIn
-      previous = standIn
+      const continuesList = placeholder === previous && placeholder !== EMPTY_COMMENT && COMMA.test(between)
+      if (!continuesList) shape += between + placeholder
+      previous = placeholder
       copied = end
     }
     at = skipUnchanged(text, end)
@@ -52,16 +52,16 @@ function skipUnchanged(text: string, from: number): number {
 
 function partAt(text: string, at: number): Part {
   const char = text[at]
-  if (char === '"' || char === '`') return { end: -1, standIn: undefined }
-  if (char === "'") return { end: endOfQuote(text, at, false), standIn: "''" }
+  if (char === '"' || char === '`') return { end: -1, placeholder: undefined }
+  if (char === "'") return { end: endOfQuote(text, at, false), placeholder: "''" }
 
   if (opensComment(text, at)) {
     const end = endOfComment(text, at)
-    return { end, standIn: HINT_OR_SQL.test(text.slice(at, end)) ? undefined : EMPTY_COMMENT }
+    return { end, placeholder: HINT_OR_SQL.test(text.slice(at, end)) ? undefined : EMPTY_COMMENT }
   }
 
   NUMBER.lastIndex = at
   const number = NUMBER.exec(text)?.[0]
-  if (number === undefined) return { end: at + 1, standIn: undefined }
-  return { end: at + number.length, standIn: number.includes('.') ? '1.1' : '1' }
+  if (number === undefined) return { end: at + 1, placeholder: undefined }
+  return { end: at + number.length, placeholder: number.includes('.') ? '1.1' : '1' }
 }

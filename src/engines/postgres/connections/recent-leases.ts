@@ -13,13 +13,13 @@ export class RecentLeases {
   /** The connection used last is at the end, and is taken first. */
   readonly #leases: PooledLease[] = []
   readonly #clock: Clock
-  readonly #toPool: (lease: PooledLease) => void
+  readonly #returnToPool: (lease: PooledLease) => void
   #sweeper: Timer | undefined
 
-  /** `toPool` gives a connection back to the pool. */
-  constructor(clock: Clock, toPool: (lease: PooledLease) => void) {
+  /** `returnToPool` gives a connection back to the pool. */
+  constructor(clock: Clock, returnToPool: (lease: PooledLease) => void) {
     this.#clock = clock
-    this.#toPool = toPool
+    this.#returnToPool = returnToPool
   }
 
   get size(): number {
@@ -46,14 +46,14 @@ export class RecentLeases {
   clear(): void {
     this.#sweeper?.cancel()
     this.#sweeper = undefined
-    for (const lease of this.#leases.splice(0)) this.#toPool(lease)
+    for (const lease of this.#leases.splice(0)) this.#returnToPool(lease)
   }
 
   #sweep(): void {
     const before = this.#clock.now() - KEEP_MS
     // The connections unused for longest come first.
     const firstRecent = this.#leases.findIndex(lease => lease.freeSince > before)
-    for (const lease of this.#leases.splice(0, firstRecent < 0 ? this.#leases.length : firstRecent)) this.#toPool(lease)
+    for (const lease of this.#leases.splice(0, firstRecent < 0 ? this.#leases.length : firstRecent)) this.#returnToPool(lease)
     this.#sweeper = this.#leases.length === 0 ? undefined : this.#clock.setTimer(() => this.#sweep(), KEEP_MS)
   }
 }

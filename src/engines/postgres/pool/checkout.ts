@@ -35,7 +35,7 @@ import type { CheckoutOptions } from './checkout-options.js'
 import type { Pin } from './client-set-ups.js'
 import { HeldConnection, TRANSACTION_LINK } from './held-connection.js'
 import { RoutedReads } from './routed-reads.js'
-import { cancelByStandIn, dropStandIn, newStandIn } from './stand-in-id.js'
+import { cancelByVirtualPid, dropVirtualPid, newVirtualPid } from './virtual-pid.js'
 
 export class Checkout extends SqlCheckout<PostgresTypes, HeldConnection> {
   readonly #options: CheckoutOptions
@@ -43,7 +43,7 @@ export class Checkout extends SqlCheckout<PostgresTypes, HeldConnection> {
   /** The server has announced that it ends the connection. */
   #isLost = false
   #routedReads: RoutedReads | undefined
-  #standIn: number | undefined
+  #virtualPid: number | undefined
   /** The setting that has pinned the client. */
   #pinnedBy: Pin | undefined
   /** Whether the open transaction is Tidemark's own, around a cursor. */
@@ -68,13 +68,13 @@ export class Checkout extends SqlCheckout<PostgresTypes, HeldConnection> {
 
   /**
    * The id by which `pg_cancel_backend()` finds the client's statement. While the client keeps a connection to the
-   * primary, it is the id of the server process. Otherwise it is a stand-in: see `stand-in-id.ts`.
+   * primary, it is the id of the server process. Otherwise it is a virtual PID: see `virtual-pid.ts`.
    */
   get processID(): number {
     if (this.pinIfOnPrimary()) return processIdOf(this.connection!)!
-    this.#standIn ??= newStandIn(terminate => this.cancel(terminate))
-    if (this.isReleased) this.#dropStandIn()
-    return this.#standIn
+    this.#virtualPid ??= newVirtualPid(terminate => this.cancel(terminate))
+    if (this.isReleased) this.#dropVirtualPid()
+    return this.#virtualPid
   }
 
   /**
@@ -151,7 +151,7 @@ export class Checkout extends SqlCheckout<PostgresTypes, HeldConnection> {
   readonly release = (error?: Error | boolean): void => {
     if (this.isReleased) throw new Error('Release called on client which has already been released to the pool.')
     this.releaseClient(Boolean(error))
-    this.#dropStandIn()
+    this.#dropVirtualPid()
     this.#options.onRelease?.(error, this.settled)
     if (this.#isLost && !error) this.#options.onLoss?.()
   }
@@ -218,7 +218,7 @@ export class Checkout extends SqlCheckout<PostgresTypes, HeldConnection> {
   override runWithoutConnection(statement: ClientStatement<PostgresTypes>): Promise<pg.QueryResult> | undefined {
     // A cancel request must not wait for a connection: the statement that it cancels may be ahead of it in the same queue.
     const { input, values, scope, options } = statement
-    const cancelling = cancelByStandIn(input, values)
+    const cancelling = cancelByVirtualPid(input, values)
     if (cancelling !== undefined)
       return cancelling.then(answer => this.#options.statements.run(scope, answer, undefined, options))
 
@@ -291,9 +291,9 @@ export class Checkout extends SqlCheckout<PostgresTypes, HeldConnection> {
   }
 
   /** The stand-in works until the client's last statement has ended. */
-  #dropStandIn(): void {
-    const id = this.#standIn
-    if (id !== undefined) void this.settled.then(() => dropStandIn(id))
+  #dropVirtualPid(): void {
+    const id = this.#virtualPid
+    if (id !== undefined) void this.settled.then(() => dropVirtualPid(id))
   }
 
   /** `watch.stop` ends the watch for a `close()` of the cursor while it is not sent, and returns whether there was one. */

@@ -1,12 +1,12 @@
 /**
  * The class in `pool.Client`. Kysely cancels a statement on a separate connection of this class, so that it need not wait for
- * a free one of the pool. No server knows a virtual PID (`stand-in-id.ts`), so these clients handle such a request themselves.
+ * a free one of the pool. No server knows a virtual PID (`virtual-pid.ts`), so these clients handle such a request themselves.
  */
 import type pg from 'pg'
 import { type Callback, callBack } from '../../sql/callback.js'
 import type { QueryInput } from '../driver/driver.js'
 import { isSubmittable } from '../driver/submittable.js'
-import { cancelByStandIn } from './stand-in-id.js'
+import { cancelByVirtualPid } from './virtual-pid.js'
 
 type Query = (this: pg.Client, ...args: unknown[]) => unknown
 
@@ -26,7 +26,7 @@ function query(this: pg.Client, ...args: unknown[]): unknown {
   const send: Query = Object.getPrototypeOf(this).query
   const [input, values] = args
   const isStatement = input != null && !isSubmittable(input)
-  const cancelling = isStatement ? cancelByStandIn(input as QueryInput, Array.isArray(values) ? values : undefined) : undefined
+  const cancelling = isStatement ? cancelByVirtualPid(input as QueryInput, Array.isArray(values) ? values : undefined) : undefined
   if (cancelling === undefined) return send.apply(this, args)
 
   const result = cancelling.then(answer => send.call(this, answer))

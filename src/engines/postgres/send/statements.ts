@@ -30,7 +30,7 @@ import { ownRows } from '../driver/own-rows.js'
 import type { Reply } from '../driver/steps.js'
 import { ClientSetUps } from '../pool/client-set-ups.js'
 import { forClient, settingsOf } from '../pool/routed-reads.js'
-import { cancelByStandIn } from '../pool/stand-in-id.js'
+import { cancelByVirtualPid } from '../pool/virtual-pid.js'
 import type { PostgresTypes } from '../postgres-types.js'
 import { PreparedTransactions } from '../server/prepared-transactions.js'
 import type { CatalogClassifier } from '../statement/catalog-classifier.js'
@@ -61,7 +61,7 @@ export class Statements extends SqlStatements<PostgresTypes> {
     () => this.executor.cluster,
   )
   readonly textOf = statementText
-  protected override readonly intercept = cancelByStandIn
+  protected override readonly intercept = cancelByVirtualPid
   protected readonly ownRows = ownRows
   protected readonly withoutValues = withoutValues
   readonly #waitForCatalog: boolean

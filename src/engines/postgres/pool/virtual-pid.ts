@@ -4,8 +4,8 @@
  * Programs cancel a statement by `SELECT pg_cancel_backend($1)` with the client's `processID`. That runs on the primary.
  * A replica's process id would cancel nothing there, or a stranger's statement.
  *
- * So such a client shows a stand-in, as a pooler does: a number that no server process has. Tidemark carries out a
- * request that names a stand-in itself, on whichever server the client's statement runs.
+ * So such a client shows a virtual PID, as a pooler does: a number that no server process has. Tidemark carries out a
+ * request that names a virtual PID itself, on whichever server the client's statement runs.
  */
 import { randomInt } from 'node:crypto'
 import { type QueryInput, statementText } from '../driver/driver.js'
@@ -21,23 +21,23 @@ const REQUEST =
 
 const clients = new Map<number, Cancel>()
 
-/** Returns a new stand-in. It must be given to {@link dropStandIn} when the client has been released. */
-export function newStandIn(cancel: Cancel): number {
+/** Returns a new virtual PID. It must be given to {@link dropVirtualPid} when the client has been released. */
+export function newVirtualPid(cancel: Cancel): number {
   const id = randomInt(FIRST_ID, 2 * FIRST_ID)
-  if (clients.has(id)) return newStandIn(cancel)
+  if (clients.has(id)) return newVirtualPid(cancel)
   clients.set(id, cancel)
   return id
 }
 
-export function dropStandIn(id: number): void {
+export function dropVirtualPid(id: number): void {
   clients.delete(id)
 }
 
 /**
- * Carries out a statement that cancels a client by its stand-in. Resolves to a statement that gives the caller the
+ * Carries out a statement that cancels a client by its virtual PID. Resolves to a statement that gives the caller the
  * result which he expects. Returns `undefined` for any other statement.
  */
-export function cancelByStandIn(input: QueryInput, values: readonly unknown[] | undefined): Promise<QueryInput> | undefined {
+export function cancelByVirtualPid(input: QueryInput, values: readonly unknown[] | undefined): Promise<QueryInput> | undefined {
   if (clients.size === 0) return undefined
   const [, name, action, literal, alias] = REQUEST.exec(statementText(input) ?? '') ?? []
   if (name === undefined) return undefined

@@ -2,7 +2,7 @@
  * Takes the proxy's own connections out of a database that somebody wants to drop, copy, rename or move.
  *
  * Such a statement locks the database, and then waits five seconds for all other sessions to leave. The proxy looks for
- * that lock once a second. So it also gives way to statements that come through another proxy, or through none. A new
+ * that lock once a second. So this also works for statements that come through another proxy, or through none. A new
  * connection waits for the lock, and so cannot get in the way again.
  *
  * The monitor must go on meanwhile, and after a drop: `CREATE DATABASE` needs a login through the proxy. So it moves to
@@ -27,14 +27,14 @@ const databasesQuery = (home: string) => `select * from (
     where classid ${IS} 1262::pg_catalog.oid and locktype ${IS} 'object' and mode ${IS} any ('{ShareLock,AccessExclusiveLock}'))) as locked
   from pg_catalog.pg_database offset 0) d where locked or name ${IS} ${literal(home)}`
 
-export class GiveWay {
+export class DatabaseVacater {
   /** Where the proxy's own connections are while they stay out of the URLs' database. */
   refuge: string | undefined
   readonly #database: ProxyDatabase
   readonly #catalogs: Catalogs
   readonly #driver: Driver
   readonly #query: string
-  #lookAt = 0
+  #checkAt = 0
   #moving: Promise<void> | undefined
   #hasWarned = false
 
@@ -44,10 +44,10 @@ export class GiveWay {
     this.#driver = driver
     this.#query = databasesQuery(catalogs.mainName)
     database.cluster.onChange(node => {
-      if (node !== database.cluster.primary || !node.usable || database.clock.now() < this.#lookAt) return
-      this.#lookAt = Number.POSITIVE_INFINITY
-      void this.#look().then(() => {
-        this.#lookAt = database.clock.now() + EVERY_MS
+      if (node !== database.cluster.primary || !node.usable || database.clock.now() < this.#checkAt) return
+      this.#checkAt = Number.POSITIVE_INFINITY
+      void this.#checkLocks().then(() => {
+        this.#checkAt = database.clock.now() + EVERY_MS
       })
     })
   }
@@ -61,7 +61,7 @@ export class GiveWay {
     return this.#database.nodes.find(({ node }) => node === this.#database.cluster.primary)
   }
 
-  async #look(): Promise<void> {
+  async #checkLocks(): Promise<void> {
     const rows = await this.#primary?.own
       .queryBehindMonitor<{ name: string; locked: boolean }>(this.#query)
       .catch(() => undefined)
