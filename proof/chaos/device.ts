@@ -33,7 +33,7 @@ export interface DeviceOptions {
 }
 
 /** The result of a request, with its times. */
-interface Answer {
+interface TimedResponse {
   readonly start: number
   readonly end: number
   readonly body: Done | Failed | 'refused' | 'none'
@@ -106,13 +106,13 @@ export class Device {
     return `${key}=${this.#options.name}.${++this.#written}`
   }
 
-  async #send(guarantee: AskedGuarantee, request: WorkRequest, signal: AbortSignal): Promise<Answer> {
+  async #send(guarantee: AskedGuarantee, request: WorkRequest, signal: AbortSignal): Promise<TimedResponse> {
     const { origins, random, user } = this.#options
     const headers = { 'content-type': 'application/json', ...(user !== undefined && { [USER_HEADER]: user }) }
     const url = `${random.pick(origins)}/${guarantee}`
     // Taken before the request reads the tokens: this request knows every answer up to this time.
     const start = performance.now()
-    const answered = (body: Answer['body']): Answer => ({ start, end: performance.now(), body })
+    const answered = (body: TimedResponse['body']): TimedResponse => ({ start, end: performance.now(), body })
     try {
       const response = await this.#fetch(url, { method: 'POST', headers, body: JSON.stringify(request), signal })
       return answered((await response.json()) as Done | Failed)
@@ -130,7 +130,7 @@ export class Device {
   #record(
     asked: AskedGuarantee,
     { way, writes }: WorkRequest,
-    { start, end, body }: Answer,
+    { start, end, body }: TimedResponse,
     waitedMs: number | undefined,
   ): Omit<OperationRecord, 'id'> {
     const { carrier, name, user } = this.#options

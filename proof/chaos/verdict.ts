@@ -2,7 +2,7 @@
 import { checkHistory, type HistoryReport } from '../../src/testing/index.js'
 import type { ChaosRun } from './run-chaos.js'
 
-export interface Verdict {
+export interface ChaosVerdict {
   readonly ops: number
   readonly faults: Readonly<Record<string, number>>
   readonly violations: number
@@ -21,7 +21,7 @@ export interface Verdict {
 }
 
 export interface Evaluation {
-  readonly verdict: Verdict
+  readonly verdict: ChaosVerdict
   /** Reads with commit wait that replicas served. */
   readonly withCommitWait: number
   /** The checker's report with devices as sessions; below, with users as sessions. See `Trace`. */
@@ -48,11 +48,11 @@ export async function evaluate({ faults, trace, proxy, skippedReplica }: ChaosRu
   return { verdict, withCommitWait: trace.replicaReadsWithCommitWait, byDevice, byUser }
 }
 
-export function holds({ violations, lostUnreported }: Verdict): boolean {
+export function holds({ violations, lostUnreported }: ChaosVerdict): boolean {
   return violations === 0 && lostUnreported === 0
 }
 
 /** The requested kinds of faults that never happened. The run proves nothing about them. */
-export function missing({ faults }: Verdict): string[] {
+export function missing({ faults }: ChaosVerdict): string[] {
   return Object.keys(faults).filter(kind => faults[kind] === 0)
 }

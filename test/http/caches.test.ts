@@ -7,7 +7,7 @@ import { Position } from '../../src/core/position/position.js'
 import { readYourWrites } from '../../src/http/express.js'
 import { withoutSharedCaches } from '../../src/http/response/cache-control.js'
 import { type HaProxy, haproxyMissing, startHttpCache } from '../support/haproxy.js'
-import { type Answer, Jar, send, TestDatabase } from './fixtures.js'
+import { type HttpResponse, Jar, send, TestDatabase } from './fixtures.js'
 
 const db = new TestDatabase()
 let server: Server
@@ -43,7 +43,7 @@ describe.skipIf(haproxyMissing !== undefined)(`behind a shared cache ${haproxyMi
   })
   afterAll(() => cache?.close())
 
-  const tokens = (answer: Answer) => [...answer.tokenCookies, ...answer.all('tidemark-token')]
+  const tokens = (answer: HttpResponse) => [...answer.tokenCookies, ...answer.all('tidemark-token')]
   const pageOf = (what: string, says: object) =>
     `/${Math.random().toString(36).slice(2)}/${what}?says=${encodeURIComponent(JSON.stringify(says))}`
 
@@ -91,7 +91,7 @@ test('headers that only a CDN obeys say no, too', async () => {
   const [written, read] = await Promise.all(
     ['write', 'read'].map(what => send(origin, 'GET', `/cdn/${what}?says=${encodeURIComponent(JSON.stringify(says))}`)),
   )
-  const said = (answer: Answer | undefined) => Object.keys(says).flatMap(name => answer!.all(name))
+  const said = (answer: HttpResponse | undefined) => Object.keys(says).flatMap(name => answer!.all(name))
   expect(said(written)).toEqual(['no-store', 'no-store'])
   expect(said(read)).toEqual(['max-age=60', 'max-age=60'])
 })

@@ -113,7 +113,7 @@ export interface Described {
   readonly user: string | null
 }
 
-export interface Answer {
+export interface HttpResponse {
   readonly status: number
   /** Names in lower case, repetitions kept. */
   readonly headers: readonly (readonly [string, string])[]
@@ -126,7 +126,7 @@ export interface Answer {
 
 /** One request on a connection of its own; the headers are those on the wire. */
 export function send(origin: string, method: string, path: string, headers: OutgoingHttpHeaders = {}, body?: string) {
-  return new Promise<Answer>((resolve, reject) => {
+  return new Promise<HttpResponse>((resolve, reject) => {
     const outgoing = request(origin + path, { method, headers, agent: false }, res => {
       let text = ''
       res.setEncoding('utf8').on('data', part => {
@@ -156,7 +156,7 @@ export function send(origin: string, method: string, path: string, headers: Outg
 export class Jar {
   readonly cookies = new Map<string, string>()
 
-  take(answer: Answer): void {
+  take(answer: HttpResponse): void {
     for (const line of answer.all('set-cookie')) {
       const [, name, value, attributes] = /^([^=]+)=([^;]*)(.*)$/.exec(line)!
       this.store(name!, value!, /;\s*max-age=0(;|$)/i.test(attributes!))

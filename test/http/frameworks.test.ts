@@ -5,7 +5,7 @@ import { memoryTokenStore } from '../../src/core/session/token-store.js'
 import type { ExchangeOptions } from '../../src/http/exchange.js'
 import type { RunningApp } from './apps/app.js'
 import { APPS } from './apps/index.js'
-import { type Answer, cookieOf, Jar, OneSlotJar, send, TestDatabase, until, warningsDuring } from './fixtures.js'
+import { cookieOf, type HttpResponse, Jar, OneSlotJar, send, TestDatabase, until, warningsDuring } from './fixtures.js'
 
 describe.each(APPS)('%s', (name, start) => {
   const apps: RunningApp[] = []
@@ -20,7 +20,7 @@ describe.each(APPS)('%s', (name, start) => {
   }
 
   /** The token that an answer sets by cookie; there must be exactly one. */
-  function tokenIn(answer: Answer): string {
+  function tokenIn(answer: HttpResponse): string {
     const set = answer.tokenCookies.filter(line => !line.includes('Max-Age=0'))
     expect(set).toHaveLength(1)
     return /^tidemark\.[\w-]{8}=([\w-]+);/.exec(set[0]!)![1]!
@@ -146,7 +146,7 @@ describe.each(APPS)('%s', (name, start) => {
   ])('two concurrent responses lose nothing: %s', async (_, order) => {
     for (const mode of ['cookie', 'header'] as const) {
       const { db, origin } = await begin()
-      const pending = new Map<string, Promise<Answer>>()
+      const pending = new Map<string, Promise<HttpResponse>>()
       // Both have written before either is answered; "a" is the older write.
       for (const id of ['a', 'b']) {
         pending.set(id, send(origin, 'GET', `/gated/${id}`, mode === 'header' ? { 'tidemark-token': '' } : {}))

@@ -4,13 +4,13 @@
  */
 import type { HistoryRecord, OperationRecord } from '../../src/testing/index.js'
 
-type Answer = 'holds' | 'violated' | 'undecided'
+type CaseResult = 'holds' | 'violated' | 'undecided'
 
 /** One case: the rule, the operation or gauge, the subject of the judgement, and the result. */
 export interface Case {
   readonly rule: string
   readonly about: string
-  readonly answer: Answer
+  readonly answer: CaseResult
 }
 
 export function naiveCheck(records: readonly HistoryRecord[]): Case[] {
@@ -61,7 +61,7 @@ class NaiveChecker {
     return this.#cases
   }
 
-  #add(rule: string, about: unknown, answer: Answer | boolean): void {
+  #add(rule: string, about: unknown, answer: CaseResult | boolean): void {
     const said = typeof answer === 'boolean' ? (answer ? 'holds' : 'violated') : answer
     this.#cases.push({ rule, about: String(about), answer: said })
   }
@@ -108,8 +108,8 @@ class NaiveChecker {
     if (answer !== undefined) this.#add(rule, `${op.id} ${key}`, answer)
   }
 
-  #before(op: OperationRecord, key: string, shown: string | null, didOf: DidOf, excuse: Excuse, ofAnybody = false): Answer[] {
-    const answers: Answer[] = []
+  #before(op: OperationRecord, key: string, shown: string | null, didOf: DidOf, excuse: Excuse, ofAnybody = false): CaseResult[] {
+    const answers: CaseResult[] = []
     for (const other of this.#ops) {
       if ((other.session !== op.session && !ofAnybody) || other.status !== 'ok' || !precedes(other, op)) continue
       for (const [otherKey, value] of didOf(other)) {
@@ -163,7 +163,7 @@ class NaiveChecker {
       if (effects.length === 0) continue
       const of = effects.filter(({ writer }) => writer !== read)
       const excuse = this.#excuseOfWrites(key)
-      const worst = (rule: string, answers: Answer[]) => this.#add(rule, `${read.id} ${key}`, worstOf(answers) ?? 'holds')
+      const worst = (rule: string, answers: CaseResult[]) => this.#add(rule, `${read.id} ${key}`, worstOf(answers) ?? 'holds')
       worst(
         'monotonic-writes',
         of.flatMap(({ writer }) => this.#before(writer, key, value, writesOf, excuse)),
@@ -247,11 +247,11 @@ function precedes(a: OperationRecord, b: OperationRecord): boolean {
   return a.end! <= b.start && !atOnce
 }
 
-function worstOf(answers: readonly Answer[]): Answer | undefined {
+function worstOf(answers: readonly CaseResult[]): CaseResult | undefined {
   return (['violated', 'undecided', 'holds'] as const).find(each => answers.includes(each))
 }
 
-function answerOf(included: boolean | undefined): Answer {
+function answerOf(included: boolean | undefined): CaseResult {
   if (included === undefined) return 'undecided'
   return included ? 'holds' : 'violated'
 }

@@ -37,7 +37,7 @@ select
 export type State = Readonly<Record<string, string | null>>
 
 /** A server's answer to a statement: the SQLSTATE of its error, or `undefined` if it succeeded. */
-export interface Answer {
+export interface StatementOutcome {
   readonly code: string | undefined
   readonly message: string
 }
@@ -72,7 +72,7 @@ export class Observer {
    * Runs a statement in its own transaction. Returns the answer and all changes, each with its name and the values before and
    * after.
    */
-  async run(text: string, role: string): Promise<{ readonly answer: Answer; readonly changes: readonly string[] }> {
+  async run(text: string, role: string): Promise<{ readonly answer: StatementOutcome; readonly changes: readonly string[] }> {
     const client = await this.#connected()
     try {
       return await this.#run(client, text, role)
@@ -131,7 +131,7 @@ async function stateOf(client: pg.Client, query: string): Promise<State> {
   return (await client.query<State>(query)).rows[0]!
 }
 
-async function answerOf(client: pg.Client, text: string): Promise<Answer> {
+async function answerOf(client: pg.Client, text: string): Promise<StatementOutcome> {
   try {
     await client.query(text)
     return { code: undefined, message: '' }

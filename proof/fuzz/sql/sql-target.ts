@@ -7,7 +7,7 @@ import { hostileText } from '../hostile-text.js'
 import { type Finding, Tally, type Target } from '../target.js'
 import { ALLOWED, REFUSED } from './corpus.js'
 import { mutated, statements, written } from './grammar.js'
-import { type Answer, Observer, SEARCH_PATH } from './observer.js'
+import { Observer, SEARCH_PATH, type StatementOutcome } from './observer.js'
 import { readCatalog } from './read-catalog.js'
 import { SCHEMA } from './schema.js'
 import { ShapeCheck, withDecidingValues } from './shapes.js'
@@ -127,7 +127,7 @@ async function compare(
   return { kind: 'crash', message: `${text}\ncounts as a read, but fails only on a standby: ${code} ${message}` }
 }
 
-function verdictOf(primary: Answer, standby: Answer): string | undefined {
+function verdictOf(primary: StatementOutcome, standby: StatementOutcome): string | undefined {
   if (standby.code === undefined) return 'reads'
   if (RERUN.test(standby.code)) return 'reads that are repeated on the primary'
   if (standby.code === primary.code) return 'errors everywhere'

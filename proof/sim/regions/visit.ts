@@ -14,7 +14,7 @@ interface Visit {
   readonly world: RegionsWorld
 }
 
-interface Answer {
+interface VisitResult {
   readonly reads?: readonly ReadValue[]
   readonly writes?: readonly WrittenValue[]
 }
@@ -72,7 +72,7 @@ function hasCause({ faults, lastFaultAt, excuse }: RegionsWorld, since: number):
   return faults > 0 || lastFaultAt + AFTERMATH_MS >= since || excuse('region-ahead')
 }
 
-async function act({ action }: VisitStep, visit: Visit): Promise<Answer> {
+async function act({ action }: VisitStep, visit: Visit): Promise<VisitResult> {
   const { traveller, world } = visit
   switch (action) {
     case 'read':
@@ -84,7 +84,7 @@ async function act({ action }: VisitStep, visit: Visit): Promise<Answer> {
   }
 }
 
-async function read(key: string, { session, traveller, region, world }: Visit): Promise<Answer> {
+async function read(key: string, { session, traveller, region, world }: Visit): Promise<VisitResult> {
   const start = world.simulation.now()
   const [row] = await session.read([key])
   const { node, possiblyLost, fallback } = session.lastOutcome!
@@ -97,7 +97,7 @@ async function read(key: string, { session, traveller, region, world }: Visit): 
   return { reads: [[key, row!.value]] }
 }
 
-async function write(inTransaction: boolean, { session, traveller }: Visit): Promise<Answer> {
+async function write(inTransaction: boolean, { session, traveller }: Visit): Promise<VisitResult> {
   const key = traveller.id
   const number = traveller.next()
   const values = [[key, String(number)]] as const

@@ -24,10 +24,10 @@ export interface Report {
   readonly json: unknown
   /** The result as an aligned table for the terminal. */
   readonly table: (paint: Paint) => readonly string[]
-  readonly verdict: Verdict
+  readonly verdict: DemoVerdict
 }
 
-export interface Verdict {
+export interface DemoVerdict {
   readonly kind: 'proved' | 'failed' | 'inconclusive'
   readonly text: string
 }

@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { PresetName } from '../../core/routing/presets.js'
 import { Browser, UnavailableError } from './browser.js'
-import type { OnceOptions, Verdict } from './demo.js'
+import type { DemoVerdict, OnceOptions } from './demo.js'
 import type { DemoServer } from './demo-server.js'
 import { DEFAULT_PRESET } from './presets.js'
 import { POLICY_NAMES, type PolicyName, type Score } from './scoreboard.js'
@@ -82,7 +82,7 @@ export async function persistently(request: () => Promise<string>, deadline: num
 }
 
 /** Judges a run by its counts. `proved`: authors missed own writes with any replica, and missed none with Tidemark. */
-export function evaluate(scores: readonly Score[], primary: string, preset: PresetName = DEFAULT_PRESET): Verdict {
+export function evaluate(scores: readonly Score[], primary: string, preset: PresetName = DEFAULT_PRESET): DemoVerdict {
   const [anyReplica, , tidemark, commitWait] = scores as [Score, Score, Score, Score]
   for (const [title, { violations }] of Object.entries({ Tidemark: tidemark, 'Commit wait': commitWait })) {
     if (violations === 0) continue

@@ -6,7 +6,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Html } from './html.js'
 import { outageOf } from './outage.js'
 import { failurePage, feedPage, type LossTexts, type Photo, profilePage, type Shown } from './pages.js'
-import type { Answer, Store } from './policies.js'
+import type { ServedRows, Store } from './policies.js'
 import { readForm, redirect, sendHtml, sendText, sendUnavailable } from './respond.js'
 import type { Scoreboard } from './scoreboard.js'
 import { authorOf, type LastPost, MAX_CAPTION_LENGTH, rememberPost, visitorOf } from './visitor.js'
@@ -83,7 +83,7 @@ async function show(
   req: IncomingMessage,
   res: ServerResponse,
   context: PhotoAppContext,
-  read: () => Promise<Answer<PhotoRow>>,
+  read: () => Promise<ServedRows<PhotoRow>>,
   page: (shown: Shown) => Html,
 ) {
   const { policy, scoreboard, primary, isLocal = () => true, lossTexts = LOST_IN_FAILOVER } = context

@@ -13,10 +13,10 @@ export interface Store {
    * Reads from the server that the policy chooses. `cache`: a key for data that only this reader writes. With a key, the answer
    * may come from the reader's own cache in memory.
    */
-  read<R extends object>(sql: string, values: readonly unknown[], cache?: string): Promise<Answer<R>>
+  read<R extends object>(sql: string, values: readonly unknown[], cache?: string): Promise<ServedRows<R>>
 }
 
-export interface Answer<R> {
+export interface ServedRows<R> {
   readonly rows: R[]
   /** The node that served the read. */
   readonly node: string

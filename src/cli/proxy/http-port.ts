@@ -17,7 +17,7 @@ import type { Address } from './settings.js'
 /** How long a scrape waits for an idle proxy to ask its servers. A scrape that times out would report the proxy as dead. */
 const WAKE_MS = 2_000
 
-type Answer = readonly [status: number, text: string, type?: string]
+type HttpReply = readonly [status: number, text: string, type?: string]
 
 export async function serveHttp(proxy: RunningProxy, { host, port }: Address, terminal: Terminal) {
   const routes = new Map([
@@ -35,7 +35,7 @@ export async function serveHttp(proxy: RunningProxy, { host, port }: Address, te
     else if (route === undefined) showPage(request, response)
     else
       route()
-        .catch((error): Answer => [500, describeError(error)])
+        .catch((error): HttpReply => [500, describeError(error)])
         .then(answer => send(response, answer))
   })
   const close = () => {
@@ -50,18 +50,18 @@ export async function serveHttp(proxy: RunningProxy, { host, port }: Address, te
   return { url: `http://${host.includes(':') ? `[${host}]` : host}:${(server.address() as AddressInfo).port}/`, close }
 }
 
-function send(response: ServerResponse, [status, text, type = 'text/plain; charset=utf-8']: Answer): void {
+function send(response: ServerResponse, [status, text, type = 'text/plain; charset=utf-8']: HttpReply): void {
   response.writeHead(status, { 'content-type': type, 'cache-control': 'no-store' }).end(text)
 }
 
 /** Whether a new client would be served. Each needs the primary. */
-async function healthOf({ db }: RunningProxy, stopping: AbortSignal): Promise<Answer> {
+async function healthOf({ db }: RunningProxy, stopping: AbortSignal): Promise<HttpReply> {
   if (stopping.aborted) return [503, 'stopping\n']
   await db.wake?.()
   return db.status().some(node => node.role === 'primary' && node.usable) ? [200, 'ok\n'] : [503, 'no primary\n']
 }
 
-async function metricsOf(proxy: RunningProxy): Promise<() => Promise<Answer>> {
+async function metricsOf(proxy: RunningProxy): Promise<() => Promise<HttpReply>> {
   const client = requirePeer<typeof import('prom-client')>('prom-client', '--http')
   const register = new client.Registry()
   await prometheus(proxy.db, { register })

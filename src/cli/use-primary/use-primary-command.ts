@@ -45,7 +45,7 @@ const TIMEOUT_MS = 5_000
  */
 const UNSEEN_DECISIONS = 10
 
-interface Answer {
+interface ServerRow {
   readonly recovering: boolean
   readonly system: string
   readonly database: string
@@ -53,7 +53,7 @@ interface Answer {
   readonly stored: string
 }
 
-type Server = { readonly name: string } & ({ readonly answer: Answer } | { readonly problem: string })
+type Server = { readonly name: string } & ({ readonly answer: ServerRow } | { readonly problem: string })
 
 const INTERNAL_QUERY = `SELECT pg_is_in_recovery() AS recovering, (SELECT system_identifier::text FROM pg_control_system()) AS system,
   current_database() AS database, current_user::text AS user, ${STORED}`
@@ -106,7 +106,7 @@ function find(name: string, specs: readonly PostgresNodeSpec[]): PostgresNodeSpe
 async function queryServer({ id: name, clientConfig }: PostgresNodeSpec, driver: Driver): Promise<Server> {
   try {
     const { rows } = await onOwnConnection(driver, clientConfig, TIMEOUT_MS, systemClock, client =>
-      client.query<Answer>(INTERNAL_QUERY),
+      client.query<ServerRow>(INTERNAL_QUERY),
     )
     return { name, answer: rows[0]! }
   } catch (error) {
@@ -119,7 +119,7 @@ async function queryServer({ id: name, clientConfig }: PostgresNodeSpec, driver:
  * if the URLs lead to different clusters or databases: the application reads decisions on the primary only in its own
  * database.
  */
-function checked(name: string, servers: readonly Server[]): Answer {
+function checked(name: string, servers: readonly Server[]): ServerRow {
   const chosen = servers.find(server => server.name === name)!
   if ('problem' in chosen) throw refusal(`${name} is unreachable or rejected the connection: ${chosen.problem}`)
   const { answer } = chosen

@@ -7,7 +7,7 @@ import type { Paint } from '../terminal.js'
 /** The greatest number of violations that the report shows for each path (way to read the data). */
 const MAX_COUNTEREXAMPLES = 3
 
-export interface Verdict {
+export interface VerifyVerdict {
   readonly kind: 'holds' | 'violated' | 'inconclusive'
   readonly text: string
 }
@@ -16,7 +16,7 @@ export interface Verdict {
 const LOCAL_SHARE = 0.99
 
 /** The result of the run in one sentence. */
-export function verdictOf({ violations, conclusive, inconclusive, reads, paths, control, regions }: VerifyReport): Verdict {
+export function verdictOf({ violations, conclusive, inconclusive, reads, paths, control, regions }: VerifyReport): VerifyVerdict {
   if (violations > 0) {
     const text = `The guarantee does not hold: ${violations} violations in ${reads} reads through Tidemark. That must never happen.`
     return { kind: 'violated', text }

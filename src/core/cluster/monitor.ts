@@ -246,7 +246,9 @@ interface PollerContext extends Required<MonitorOptions> {
 }
 
 /** A node's answer, or why there is none. */
-type Answer = { readonly seen: Observation; readonly error?: undefined } | { readonly seen?: undefined; readonly error: unknown }
+type PollResult =
+  | { readonly seen: Observation; readonly error?: undefined }
+  | { readonly seen?: undefined; readonly error: unknown }
 
 class Poller {
   readonly node: Node
@@ -330,7 +332,7 @@ class Poller {
    * Waits for the answer to an earlier poll, if one is open. Then asks the node again and returns that answer. The
    * caller must report the answer to the cluster.
    */
-  async probeAgain(): Promise<Answer> {
+  async probeAgain(): Promise<PollResult> {
     while (this.#poll !== undefined) await this.#poll.catch(() => {})
     const { node } = this
     const { cluster, pollTimeoutMs } = this.#context
@@ -342,7 +344,7 @@ class Poller {
     return answer
   }
 
-  async probe(timeoutMs = this.#context.pollTimeoutMs, repeats = MAX_REPEATS): Promise<Answer> {
+  async probe(timeoutMs = this.#context.pollTimeoutMs, repeats = MAX_REPEATS): Promise<PollResult> {
     this.#timer?.cancel()
     this.#polling = true
     this.node.isMissed = false
@@ -352,7 +354,7 @@ class Poller {
     const tickMs = Math.max(MIN_TICK_MS, timeoutMs / 10)
     const standstillMs = measureStandstill(clock, tickMs)
     this.#activeAt = clock.now()
-    let answer: Answer
+    let answer: PollResult
     try {
       const access = accessTo(this.node)
       if (access?.renewProbe !== undefined && this.#renewal.isDue(this.lastAnswer)) access.renewProbe()
@@ -370,7 +372,7 @@ class Poller {
     return answer
   }
 
-  take(answer: Answer): void {
+  take(answer: PollResult): void {
     try {
       this.enter(answer)
     } finally {
@@ -378,7 +380,7 @@ class Poller {
     }
   }
 
-  enter({ seen, error }: Answer): void {
+  enter({ seen, error }: PollResult): void {
     const { cluster } = this.#context
     this.#polling = false
     this.lastAnswer = seen

@@ -13,7 +13,7 @@ const RESETS_TO_LOG = 10
 const KEEPS_RESETTING =
   'the token store is not trusted, because its mark on the primary keeps being reset. On MySQL, this happens while the primary applies transactions from another server'
 
-interface Answer {
+interface MarkReading {
   readonly sent: Moment
   readonly term?: string
   readonly floor?: Position | undefined
@@ -21,7 +21,7 @@ interface Answer {
 
 export class MarkReader {
   readonly #context: MarkContext
-  #last: Answer = { sent: LONG_AGO }
+  #last: MarkReading = { sent: LONG_AGO }
   #refreshing: Promise<void> | undefined
   /** Spares a new floor for each query if this process cannot save it in the row. */
   #ownFloor: { readonly version: string; readonly position: Position } | undefined

@@ -85,7 +85,7 @@ interface SentStep {
 }
 
 /** What a statement's answer means for the transaction. It is decided before any session learns of it. */
-interface Verdict {
+interface StepEffect {
   /** Whether a transaction is open after the statement. */
   readonly isOpen: boolean
   /** The statement has failed, or has rolled back, perhaps only to a savepoint. */
@@ -344,15 +344,15 @@ export class Transaction<L extends Lease, K extends L = L> {
     if (error !== undefined || hasRows) this.#isFresh = false
 
     // 3. Decide whether the transaction has ended, and take the position.
-    const verdict = this.#verdictOf(sentStep, answer, hasRows)
-    const { isOpen, isUndone, recordsEnd, boundsRead } = verdict
+    const effect = this.#verdictOf(sentStep, answer, hasRows)
+    const { isOpen, isUndone, recordsEnd, boundsRead } = effect
     const need = boundsRead || isUndone ? 'shown' : 'commit'
     const position = recordsEnd || boundsRead ? await answer.position(need) : undefined
     const endPosition = recordsEnd ? position : undefined
 
     // Commit wait starts now, so that it runs while the token store writes.
     if (recordsEnd || showsData(step.statement) || hasRows) this.#noteSeen(sentStep, endPosition)
-    const held = this.#startCommitWait(step, verdict, endPosition)
+    const held = this.#startCommitWait(step, effect, endPosition)
 
     // 4. Give the position to the sessions. A ROLLBACK TO may have undone the statement of a staged value, so it drops them all.
     const putStaged = isUndone || !isOpen ? record.takeStaged() : undefined
@@ -368,11 +368,11 @@ export class Transaction<L extends Lease, K extends L = L> {
 
     // 5. An error is held here. After a success the caller waits, and can release the connection first.
     if (held !== undefined && error !== undefined) await held
-    const acknowledge = this.#acknowledgerOf(verdict, authors, position, policy, held)
+    const acknowledge = this.#acknowledgerOf(effect, authors, position, policy, held)
     return { result, error, isOpen, served, authors, acknowledge }
   }
 
-  #verdictOf({ step, expectsEnd }: SentStep, answer: StepAnswer<unknown>, hasRows: boolean): Verdict {
+  #verdictOf({ step, expectsEnd }: SentStep, answer: StepAnswer<unknown>, hasRows: boolean): StepEffect {
     const { error, isLost = false } = answer
     // Without an answer, only the text shows whether a transaction is open. A lost COMMIT may have succeeded.
     const isOpen = isLost ? !expectsEnd : this.isOpen
@@ -413,7 +413,7 @@ export class Transaction<L extends Lease, K extends L = L> {
 
   /** Only a commit waits for the write policy. Any other statement waits at most for commit wait (`held`). */
   #acknowledgerOf(
-    { recordsEnd }: Verdict,
+    { recordsEnd }: StepEffect,
     authors: readonly Session[] | undefined,
     position: Position | undefined,
     policy: WritePolicy | undefined,
@@ -457,16 +457,16 @@ export class Transaction<L extends Lease, K extends L = L> {
   }
 
   /** Returns a promise if commit wait holds the statement's answer. */
-  #startCommitWait(step: Step, verdict: Verdict, position: Position | undefined): Promise<LastWrite> | undefined {
+  #startCommitWait(step: Step, effect: StepEffect, position: Position | undefined): Promise<LastWrite> | undefined {
     const record = this.#record
     const mustWait = this.onPrimary && record.mustWait
     if (!mustWait) return undefined
 
     // An open transaction has locks. So commit wait holds a statement there only if it may have committed.
     const mayCommit = step.mayCommit ?? mayHaveCommitted(step.statement, false)
-    if (verdict.isOpen && !mayCommit) return undefined
+    if (effect.isOpen && !mayCommit) return undefined
 
-    const authors = verdict.recordsEnd ? [...record.sessions] : []
+    const authors = effect.recordsEnd ? [...record.sessions] : []
     const held = this.#host.commitWait?.hold(position, authors)
     this.held = held
     void held?.then(() => {

@@ -4,7 +4,7 @@ import { EXPIRY_MS, type ShownEntry } from '../../core/commit-wait/entry.js'
 import type { Backend, Connection } from './connection.js'
 import type { MarkTable } from './mark-table.js'
 import type { InternalQuery, KeptDecision } from './protocol.js'
-import { type Answer, type Row, ServerError, type Statement } from './protocol.js'
+import { type AnyAnswer, type Row, ServerError, type Statement } from './protocol.js'
 import type { RowLocks } from './row-locks.js'
 import type { Origin, Version } from './wal.js'
 
@@ -35,12 +35,12 @@ interface BackendHost {
   later(ms: number, run: () => void): unknown
   serviceMs(kind: Statement['kind']): number
   commit(transaction: Transaction, done: () => void): void
-  describe(kind: InternalQuery, committed?: readonly Version[]): Answer
-  readLog(from: bigint): Answer
+  describe(kind: InternalQuery, committed?: readonly Version[]): AnyAnswer
+  readLog(from: bigint): AnyAnswer
   decide(decision: KeptDecision): boolean
 }
 
-type Reply = (answer: Answer | ServerError) => void
+type Reply = (answer: AnyAnswer | ServerError) => void
 
 export class ServerBackend implements Backend {
   readonly #server: BackendHost
@@ -119,7 +119,7 @@ export class ServerBackend implements Backend {
     else reply(this.#answerTo(statement))
   }
 
-  #answerTo(statement: Exclude<Statement, { readonly kind: 'write' | 'commit' | 'sleep' }>): Answer | ServerError {
+  #answerTo(statement: Exclude<Statement, { readonly kind: 'write' | 'commit' | 'sleep' }>): AnyAnswer | ServerError {
     switch (statement.kind) {
       case 'read':
         return { rows: this.#rowsOf(statement.keys) }

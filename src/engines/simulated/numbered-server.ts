@@ -5,7 +5,7 @@
 import type { Executed } from '../../core/position/timeline.js'
 import type { Transaction } from './backend.js'
 import { NumberSet } from './number-set.js'
-import type { Answer, CommitNumber, InternalQuery } from './protocol.js'
+import type { AnyAnswer, CommitNumber, InternalQuery } from './protocol.js'
 import { Server } from './server.js'
 import type { Version, WalRecord } from './wal.js'
 
@@ -110,8 +110,8 @@ export class NumberedServer extends Server {
     this.#count(this.wal.records.length)
   }
 
-  override describe(kind: InternalQuery, committed?: readonly Version[]): Answer {
-    return { ...super.describe(kind), executed: this.#executed(), own: committed && numbers.get(committed) } as Answer
+  override describe(kind: InternalQuery, committed?: readonly Version[]): AnyAnswer {
+    return { ...super.describe(kind), executed: this.#executed(), own: committed && numbers.get(committed) } as AnyAnswer
   }
 
   protected override started(consistent?: number): void {

@@ -136,7 +136,7 @@ export interface Answers {
   'timeline-history': TimelineHistoryRows
 }
 
-export type Answer = Answers[keyof Answers]
+export type AnyAnswer = Answers[keyof Answers]
 
 export type ServerErrorCode =
   /** 25006: a write on a standby, or in a read-only transaction. */

@@ -7,7 +7,7 @@ import type { Timer } from '../../core/support/clock.js'
 import { ServerBackend, type Transaction } from './backend.js'
 import type { Connection, Host } from './connection.js'
 import { MarkTable } from './mark-table.js'
-import type { Answer, InternalQuery, KeptDecision } from './protocol.js'
+import type { AnyAnswer, InternalQuery, KeptDecision } from './protocol.js'
 import type { Random } from './random.js'
 import { RowLocks } from './row-locks.js'
 import type { Simulation } from './simulation.js'
@@ -85,9 +85,9 @@ export abstract class ServerProcess implements Host {
   /** Commits the transaction. Calls `done` when readers can see its changes. */
   abstract commit(transaction: Transaction, done: () => void): void
   /** `committed`: what the previous statement of the connection has committed. */
-  abstract describe(kind: InternalQuery, committed?: readonly Version[]): Answer
+  abstract describe(kind: InternalQuery, committed?: readonly Version[]): AnyAnswer
   /** Tells which tables the commits from the position `from` on have changed. */
-  abstract readLog(from: bigint): Answer
+  abstract readLog(from: bigint): AnyAnswer
   /** Stores the decision that this server is the primary. Returns false on a standby, which cannot store anything. */
   abstract decide(decision: KeptDecision): boolean
   /** Lets a standby apply the records that it has received, unless it is doing so already. */

@@ -6,7 +6,7 @@
 import type { Timer } from '../../core/support/clock.js'
 import type { Transaction } from './backend.js'
 import type { Network } from './network.js'
-import type { Answer, CheckRow, InternalQuery, KeptDecision, PositionRow } from './protocol.js'
+import type { AnyAnswer, CheckRow, InternalQuery, KeptDecision, PositionRow } from './protocol.js'
 import type { ServerTimes } from './server-process.js'
 import { ServerProcess, type SimulatedServerSpec } from './server-process.js'
 import type { Simulation } from './simulation.js'
@@ -228,7 +228,7 @@ export class Server extends ServerProcess {
     this.flush(this.wal.end)
   }
 
-  describe(kind: InternalQuery): Answer {
+  describe(kind: InternalQuery): AnyAnswer {
     const { wal } = this
     switch (kind) {
       case 'position':
@@ -257,7 +257,7 @@ export class Server extends ServerProcess {
     }
   }
 
-  readLog(from: bigint): Answer {
+  readLog(from: bigint): AnyAnswer {
     return { ...this.#position(), ...logFrom(this.wal, from, this.flushed) }
   }
 

@@ -15,20 +15,20 @@ export interface Client {
 }
 export type Connect = (example: InstalledExample, browser: Browser, url: string) => Promise<Client>
 
-type Answer = { readonly id?: number } | null
+type FoundRow = { readonly id?: number } | null
 
 export function load(example: InstalledExample, name: string) {
   return createRequire(join(example.directory, 'package.json'))(name)
 }
 
-function clientOf(send: (event: 'add' | 'find', data: string | number) => Promise<Answer>): Client {
+function clientOf(send: (event: 'add' | 'find', data: string | number) => Promise<FoundRow>): Client {
   return {
     add: async caption => (await send('add', caption))!.id!,
     has: async id => (await send('find', id))?.id === id,
   }
 }
 
-export async function answerOf(response: Response): Promise<Answer> {
+export async function answerOf(response: Response): Promise<FoundRow> {
   const text = await response.text()
   if (response.status === 404) return null
   if (!response.ok) throw new Error(`${response.url} answered ${response.status}: ${text}`)

@@ -5,7 +5,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Browser } from '../browser.js'
-import type { OnceOptions, Verdict } from '../demo.js'
+import type { DemoVerdict, OnceOptions } from '../demo.js'
 import { persistently } from '../once.js'
 import type { Score } from '../scoreboard.js'
 import { REGIONS } from './places.js'
@@ -54,7 +54,7 @@ async function travelUnder(url: string, { rounds, signal, onProgress }: OnceOpti
 }
 
 /** Judges a run by its counts. `proved`: authors missed own writes on the nearest replica, and missed none with Tidemark. */
-export function evaluateJourneys(scores: readonly Score<PolicyName>[]): Verdict {
+export function evaluateJourneys(scores: readonly Score<PolicyName>[]): DemoVerdict {
   const [nearest, , tidemark] = scores as [Score, Score, Score]
   if (tidemark.violations > 0) {
     const text = `Tidemark: ${tidemark.violations} reads missed the author’s own write. That must never happen.`

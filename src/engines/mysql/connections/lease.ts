@@ -3,7 +3,7 @@ import type { Connection, ResultSetHeader } from 'mysql2'
 import type { Lease as EngineLease } from '../../../core/execution/engine.js'
 import type { Position } from '../../../core/position/position.js'
 import { breaksConnection, isInterrupted, isReadOnlyServer, isServerError } from '../driver/driver-errors.js'
-import { type Answer, answerTo, type Request } from '../driver/request.js'
+import { answerTo, type QueryOutcome, type Request } from '../driver/request.js'
 import { AUTOCOMMIT, IN_TRANSACTION } from '../driver/server-status.js'
 import type { Wire } from '../driver/wire.js'
 import { isOn, READ_ONLY, READ_WRITE, ROLLBACK } from '../server/internal-queries.js'
@@ -22,7 +22,7 @@ export interface Lease extends EngineLease {
    * Sends a statement. Never rejects. Notes what the server says that the statement has left. `isRetryable`: it is a read that
    * may run again if its server shuts down. Default: whether that server is a replica.
    */
-  send(request: Request, isRetryable?: boolean): Promise<Answer>
+  send(request: Request, isRetryable?: boolean): Promise<QueryOutcome>
   /**
    * To be called before each statement. Notes what it may leave behind, and clears what it could see of another `user`.
    * If that takes a statement, it returns a promise. If the promise rejects, the caller's statement must not be sent.
@@ -90,11 +90,11 @@ export class PooledLease implements Lease {
     return this.#isLogged
   }
 
-  send(request: Request, isRetryable = this.writes === undefined): Promise<Answer> {
+  send(request: Request, isRetryable = this.writes === undefined): Promise<QueryOutcome> {
     return answerTo(request, this.connection, isRetryable ? this.#onRetryableAnswer : this.#onAnswer)
   }
 
-  readonly #onAnswer = (answer: Answer): Answer => {
+  readonly #onAnswer = (answer: QueryOutcome): QueryOutcome => {
     this.#note(answer)
     return answer
   }
@@ -103,7 +103,7 @@ export class PooledLease implements Lease {
    * When MySQL shuts down, some statements end with the error of KILL QUERY. A killed read must not run again, but the read
    * of a stopping server must. A ping tells them apart: only the shutdown also ends the connection.
    */
-  readonly #onRetryableAnswer = (answer: Answer): Answer | Promise<Answer> => {
+  readonly #onRetryableAnswer = (answer: QueryOutcome): QueryOutcome | Promise<QueryOutcome> => {
     this.#note(answer)
     if (answer.error === undefined || !isInterrupted(answer.error)) return answer
     return new Promise(resolve => {
@@ -114,7 +114,7 @@ export class PooledLease implements Lease {
     })
   }
 
-  #note({ error, rows, fields }: Answer): void {
+  #note({ error, rows, fields }: QueryOutcome): void {
     if (error !== undefined) this.#traces.hasId = true
     if (error !== undefined && breaksConnection(error)) this.wire.isBroken = true
     // As in mysql2's pool: the address may lead to a new primary by now.

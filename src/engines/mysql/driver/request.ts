@@ -21,7 +21,7 @@ export interface Request {
 export type Result<R = QueryResult> = [R, FieldPacket[]]
 
 /** The server's answer to a request, or the reason why there is none. */
-export interface Answer {
+export interface QueryOutcome {
   readonly error?: unknown
   readonly rows?: unknown
   readonly fields?: unknown
@@ -40,8 +40,8 @@ export function requestOf(method: 'query' | 'execute', input: string | QueryOpti
 export function answerTo(
   request: Request,
   connection: Connection,
-  note: (answer: Answer) => Answer | Promise<Answer>,
-): Promise<Answer> {
+  note: (answer: QueryOutcome) => QueryOutcome | Promise<QueryOutcome>,
+): Promise<QueryOutcome> {
   return new Promise(resolve => {
     const done: Done = (error, rows, fields) => resolve(note(error ? { error } : { rows, fields }))
     try {

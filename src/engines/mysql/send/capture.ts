@@ -8,11 +8,11 @@
  */
 import type { Position } from '../../../core/position/position.js'
 import type { Lease } from '../connections/lease.js'
-import type { Answer } from '../driver/request.js'
+import type { QueryOutcome } from '../driver/request.js'
 import { positionInAnswer } from '../server/positions.js'
 
 /** A position that includes all that the answered statement has committed. `undefined`: not known. Never rejects. */
-export function positionAfter(lease: Lease, { rows }: Answer): Position | Promise<Position | undefined> {
+export function positionAfter(lease: Lease, { rows }: QueryOutcome): Position | Promise<Position | undefined> {
   const isNumbered = lease.checked.seen.executed !== undefined
   return (isNumbered ? positionInAnswer(rows, lease.incarnation) : undefined) ?? lease.position()
 }

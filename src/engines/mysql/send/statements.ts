@@ -18,7 +18,7 @@ import type { Lease } from '../connections/lease.js'
 import type { MysqlNode } from '../connections/mysql-node.js'
 import { UnreplicatedTables } from '../connections/unreplicated-tables.js'
 import { isCatalogError, isDriverTimeout, isReadOnlyError, isReadOnlyServer, isServerError } from '../driver/driver-errors.js'
-import { type Answer, type Request, type Result, toRequest } from '../driver/request.js'
+import { type QueryOutcome, type Request, type Result, toRequest } from '../driver/request.js'
 import type { MysqlTypes } from '../mysql-types.js'
 import { isMariadb } from '../server/internal-queries.js'
 import { type Classified, Classifier, type Statement } from '../statement/index.js'
@@ -109,7 +109,7 @@ export class Statements extends SqlStatements<MysqlTypes> {
    * is not sent. `guards`: code that the statement reaches must not write. If that cannot be had, the answer's error is
    * {@link PrimaryNeeded}.
    */
-  send(lease: Lease, request: Request, statement: Statement, user: Scope, guards = false): Promise<Answer> {
+  send(lease: Lease, request: Request, statement: Statement, user: Scope, guards = false): Promise<QueryOutcome> {
     const reachesCode = this.#code.reachesCode(statement)
     if (statement.mayWrite && lease.writes !== undefined && this.executor.cluster.nodes.length > 1) {
       if (!lease.isLogged() || statement.words?.includes('sql_log_bin')) this.#unreplicated.noteUnlogged(statement)
