@@ -9,7 +9,7 @@ const test = Object.assign((name: string, body: () => Promise<void>) => it(name,
 
 testEngine(memoryUnderTest(), { describe, test, after: afterAll })
 
-test('an author sees his own write, and so does another client with his token', async () => {
+test('an author sees their own write, and so does another client with the same token', async () => {
   const primary = new MemoryServer('photos')
   const replica = new MemoryServer('photos', primary)
   replica.paused = true

@@ -260,7 +260,7 @@ describe('a deleted row stays deleted', () => {
   })
 })
 
-describe('a user who travels to a region that does not have his last write yet', () => {
+describe('a user who travels to a region that does not have their last write yet', () => {
   async function writeTwice(carriesStamp: boolean): Promise<void> {
     await regions.caughtUp()
     await regions.partition('eu', 'us')
@@ -275,7 +275,7 @@ describe('a user who travels to a region that does not have his last write yet',
     await regions.caughtUp()
   }
 
-  test('wins with his next write, if he carries the stamp', async () => {
+  test('wins with the next write, if that carries the stamp', async () => {
     await writeTwice(true)
     for (const region of NAMES) expect(await photos(region)).toEqual([{ id: 'one', caption: 'second' }])
   })
@@ -325,7 +325,7 @@ describe('stamps in the future', () => {
     expect(await innocent()).toHaveLength(1)
   })
 
-  test('control: a user who may choose his stamp wins against a later write', async () => {
+  test('control: a user who may choose the stamp wins against a later write', async () => {
     const cheat = `set converge.seen = '${2n ** 62n}'; insert into ${table} values ('one', 'first')`
     await expect(query('eu', cheat)).rejects.toThrow('more than 500 ms ahead')
     const [row] = await query('eu', `select pg_get_functiondef('converge.next_stamp'::regproc) as sql`)

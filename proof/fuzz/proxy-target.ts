@@ -24,8 +24,8 @@ type ProxyCase = readonly [kind: 'stranger' | 'garbage' | 'requests', bytes: str
 /**
  * A real proxy in front of a primary and a replica. `undefined` if PostgreSQL is not installed.
  *
- * - A `stranger` sends damaged logins. He must never be let in.
- * - `garbage` comes from a client that has logged in. His connection must end, and nobody else's.
+ * - A `stranger` sends damaged logins. It must never be let in.
+ * - `garbage` comes from a client that has logged in. Its connection must end, and no other.
  * - `requests` are well-formed, in any order. The answers must be those of the primary.
  */
 export async function openProxyTarget(): Promise<Target<ProxyCase> | undefined> {

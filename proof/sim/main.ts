@@ -18,7 +18,7 @@
  * - **Commit wait**, in every fourth seed, with drifting clocks, stopped processes and
  *   rebuilt replicas.
  * - **Several regions**, in every fourth seed. Users travel while links fail and primaries are replaced.
- *   A user must see his writes everywhere or be told, and all regions must end with the same rows
+ *   Users must see their writes everywhere or be told, and all regions must end with the same rows
  *   (`proof/sim/regions/rules.ts`).
  *
  * With `--mutants`:

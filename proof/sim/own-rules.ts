@@ -8,7 +8,7 @@ import type { Violation } from './seed-report.js'
 import type { Truth } from './truth.js'
 
 export const OWN_RULES = Object.freeze({
-  'known-user-without-token': 'A known user without a token sees the writes from his other devices',
+  'known-user-without-token': 'A known user without a token sees the writes from their other devices',
   'doubt-settled': 'After a COMMIT without an answer, later reads of the device show the write if it was committed',
   'quorums-meet': 'A quorum read shows every write that a quorum has acknowledged before, of any client',
   'newest-primary':

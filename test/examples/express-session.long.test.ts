@@ -75,7 +75,7 @@ test('pages of a logged-in user, and the login itself, are read from replicas, a
   }
   const { photos } = (await browser.post('/photos', { caption: 'Low tide' })) as Page
   expect(photos).toHaveLength(1)
-  // The replicas have his photo and his login, and both processes know.
+  // The replicas have the user's photo and login, and both processes know.
   await until(async () => !(await heardDuring(visitTwice)).nodes.includes('primary'), 'replicas serve the pages')
 
   const visit = async () => {

@@ -87,7 +87,7 @@ export function describeConnectionState(flavor: MysqlFlavor, clusterOf: () => Cl
       expect([await inCheckout(db, state), before]).toEqual([before, expect.stringMatching(/latin1_bin .*IGNORE_SPACE/)])
     })
 
-    test('a user whom the server spares keeps his autocommit', async () => {
+    test('a user that the server exempts keeps its autocommit', async () => {
       await setGlobal('primary', 'init_connect', 'SET autocommit = 0')
       const { db } = await open(clusterOf(), ALONE)
       for (let i = 0; i < 3; i++) await db.session().query('INSERT INTO orders (code) VALUES (@code := ?)', [`admin ${i}`])
@@ -131,7 +131,7 @@ export function describeConnectionState(flavor: MysqlFlavor, clusterOf: () => Cl
       [ADDS, ['BEGIN', 'SHOW COUNT(*) WARNINGS'], 0],
       ['SELECT 1 / 0 FROM orders', ['SELECT 1 FOR UPDATE', 'SELECT @@warning_count'], 0],
       ['SELECT 1 UNION SELECT 2 FROM orders', ["DELETE FROM orders WHERE code = ''", 'SELECT FOUND_ROWS()'], 0],
-      // Control: a user keeps his own.
+      // Control: a user keeps their own.
       [ADDS, ['BEGIN', ADDS, 'SELECT CONCAT(LAST_INSERT_ID() > 0, ROW_COUNT(), @@warning_count > -1)'], '111'],
     ])('of %s are not seen by %j', async (before, texts, value) => {
       const { db, withoutReset } = await tapped()

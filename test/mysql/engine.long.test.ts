@@ -390,7 +390,7 @@ describeEachFlavor('the engine', flavor => {
     expect([[...paths].sort(), log]).toEqual([['ladder', 'primary', `replica ${REPLICA}`], []])
   })
 
-  test('with the store, a user’s other device reads his write', async () => {
+  test('with the store, a user’s other device reads their write', async () => {
     const config = { store: mysqlTokenStore(), storeTimeoutMs: PATIENCE_MS }
     const [one, two] = [await opened(config), await opened(config)]
     const phone = two.db.session(undefined, { user: 'ann' })

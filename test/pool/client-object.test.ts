@@ -278,7 +278,7 @@ describe('callbacks and events run in the context of their caller', () => {
     return own
   }
 
-  test('listeners of a client: where this user has added them, or else where he got the client', async () => {
+  test('listeners of a client: where this user has added them, or else where the client was checked out', async () => {
     const own = await openedByStranger()
     const heard: unknown[] = []
     const hear = (name: string) => () => heard.push([name, caller.getStore(), own.currentSession])

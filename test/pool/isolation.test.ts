@@ -151,7 +151,7 @@ describe.each(pools)('%s', (name, pool) => {
     if (name === 'a plain pool') await Promise.all(Array.from({ length: 8 }, () => one.query("set app.tenant = ''")))
   })
 
-  test('who notes on a client what he has set finds no note without the setting', async () => {
+  test('a note on a client about a setting does not outlast the setting', async () => {
     const one = pool()
     for (let round = 0; round < 5; round++) {
       await withClient(one, async client => {

@@ -44,7 +44,7 @@ export function drawWitnesses(random: Random, at: number, fault: RegionFault, tr
     return random.chance(0.6) ? othersAhead(fault, elsewhere) : arrivesTwice(fault, elsewhere)
   }
   if (fault.name === 'pause' && regions === 3) {
-    // The second traveller sees a write of the first in the third region. Then he looks for it where it cannot arrive.
+    // The second traveller sees a write of the first in the third region, and then looks for it where it cannot arrive.
     const [from, to] = fault.between
     const third = 3 - from - to
     return [visit(0, 1, from, 'write'), visit(1, fault.ms * 0.4, third, 'follow'), visit(1, fault.ms * 0.9, to, 'follow')]

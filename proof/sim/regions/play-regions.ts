@@ -31,7 +31,7 @@ export async function playRegions(schedule: RegionSchedule): Promise<Played> {
   for (const region of regions) begin(world.start(region))
   await finish()
   const startedAt = simulation.now()
-  /** A traveller sends his next request when the last one has been answered. */
+  /** A traveller sends the next request when the last one has been answered. */
   const answered = travellers.map(() => Promise.resolve<unknown>(undefined))
   for (const step of steps) {
     simulation.at(startedAt + step.at, () => {
@@ -66,7 +66,7 @@ export async function playRegions(schedule: RegionSchedule): Promise<Played> {
   }
 }
 
-/** A last read of his own key in each region. */
+/** A last read of the traveller's own key in each region. */
 async function readEverywhere(traveller: number, world: RegionsWorld): Promise<void> {
   for (const region of world.regions.keys())
     await visit({ kind: 'visit', at: 0, traveller, region, action: 'read', newDevice: false }, world)

@@ -39,7 +39,7 @@ export interface RegionPlan {
   readonly pollIntervalMs: number
 }
 
-/** A user. Each has one key, which only he writes. */
+/** A user. Each has one key, which nobody else writes. */
 export interface TravellerPlan {
   readonly id: string
   readonly guarantee: Guarantee
@@ -53,7 +53,7 @@ export interface VisitStep {
   readonly at: number
   readonly traveller: number
   readonly region: number
-  /** `follow`: reads the key of another traveller. `update`: reads and writes his own key in one transaction. */
+  /** `follow`: reads the key of another traveller. `update`: reads and writes the traveller's own key in one transaction. */
   readonly action: 'read' | 'write' | 'update' | 'follow'
   /** Whether the traveller has a new device from now on, which has no token. */
   readonly newDevice: boolean

@@ -1,6 +1,6 @@
 /**
- * What one traveller may expect. He writes increasing numbers to his own key, one after another. So "does he see his own
- * write?" is a question about numbers, and this file needs to know nothing of positions.
+ * What one traveller may expect. Travellers write increasing numbers to their own keys, one after another. So whether they
+ * see their own writes is a question about numbers, and this file needs to know nothing of positions.
  */
 
 import type { Guarantee } from '../../../src/core/token/history.js'
@@ -23,19 +23,19 @@ export class Traveller {
   readonly guarantee: Guarantee
   /** The device's token. */
   token: string | undefined
-  /** When the last request began that told him that something may be lost. */
+  /** When the last request began that reported a possible loss. */
   lossReportedAt = 0
   readonly #world: Surroundings
-  /** The last number that he has tried to write. */
+  /** The last number that the traveller has tried to write. */
   #tried = 0
   readonly #acknowledged: number[] = []
-  /** The least number that his next read may show, unless it tells of a loss. */
+  /** The least number that the next read may show, unless it reports a loss. */
   #expected = 0
   /** The numbers that earlier devices wrote, while this device has no position that includes them. */
   #unlocated: readonly number[] = []
   /** Those that a failover had lost when the device got its position. */
   #lostUnlocated: readonly number[] = []
-  /** What a write replaced, although it should have replaced a later number. His next read must tell of that. */
+  /** What a write replaced, although it should have replaced a later number. The next read must report that. */
   #unsaid: string | undefined
   /** For monotonic reads: the numbers that the device has seen of each key. */
   readonly #seen = new Map<string, number[]>()
@@ -51,7 +51,7 @@ export class Traveller {
     return ++this.#tried
   }
 
-  /** From now on he uses another device, and must see the writes of all earlier ones. */
+  /** From now on the traveller uses another device, and must see the writes of all earlier ones. */
   takesNewDevice(): void {
     this.token = undefined
     this.#unlocated = [...this.#acknowledged]
@@ -62,10 +62,10 @@ export class Traveller {
 
   /** `reportsLoss`: the answer says that the write did not see all earlier ones. */
   wrote(number: number, replaced: number, reportsLoss: boolean): void {
-    // If other regions have what was cut off here, they have all that his token names. So none of them can tell of the loss.
+    // If other regions have what was cut off here, they have all that the token names. So none of them can detect the loss.
     const isUndetectable = () => this.#world.isLost(this.id, this.#expected) && this.#world.excuse('region-ahead')
     if (!reportsLoss && this.#misses(replaced) && !isUndetectable())
-      this.#unsaid = `his write ${number} replaced ${replaced}, although ${this.#expected} was acknowledged`
+      this.#unsaid = `the write ${number} replaced ${replaced}, although ${this.#expected} was acknowledged`
     this.#acknowledged.push(number)
     this.#expected = number
   }
@@ -73,19 +73,20 @@ export class Traveller {
   /** A read of `key` has shown `number`. `reportsLoss`: its outcome says that a write may be lost. */
   read(key: string, number: number, reportsLoss: boolean): void {
     if (reportsLoss) this.noteLossReport()
-    if (this.#unsaid !== undefined) this.#complain('builds-on-own-writes', `${this.#unsaid}, and his next read did not tell`)
+    if (this.#unsaid !== undefined)
+      this.#complain('builds-on-own-writes', `${this.#unsaid}, and the next read did not report that`)
     this.#unsaid = undefined
     if (key === this.id && this.#misses(number))
-      this.#complain('own-writes-everywhere', `he saw ${number}, although ${this.#expected} was acknowledged`)
+      this.#complain('own-writes-everywhere', `saw ${number}, although ${this.#expected} was acknowledged`)
     if (this.guarantee !== 'monotonic-reads') return
     const isLost = (each: number) => this.#world.isLost(key, each) && this.#world.excuse('lost-after-read-abroad')
     const seen = this.#seen.get(key) ?? []
     const before = seen.find(each => each > number && !isLost(each) && !this.#isSkipped(key, each))
-    if (before !== undefined) this.#complain('never-back', `he saw ${number} of ${key}, after he had seen ${before}`)
+    if (before !== undefined) this.#complain('never-back', `saw ${number} of ${key}, after having seen ${before}`)
     this.#seen.set(key, [...seen, number])
   }
 
-  /** He was told that something may be lost. So his next read may show less. */
+  /** A possible loss was reported, so the next read may show less. */
   noteLossReport(): void {
     this.#unsaid = undefined
     this.#expected = 0
@@ -94,7 +95,7 @@ export class Traveller {
 
   /**
    * A response has reached the device, and with it a token. `isLocated`: every region has told its position. Otherwise the token
-   * only says that he may have written somewhere, and a failover can still lose such a write without a report.
+   * only says that there may be a write somewhere, and a failover can still lose such a write without a report.
    */
   hasToken(token: string, isLocated = true): void {
     if (isLocated && this.#unlocated.length > 0) {
@@ -104,7 +105,7 @@ export class Traveller {
     this.token = token
   }
 
-  /** Whether `shown` lacks a write of his, without an excuse. */
+  /** Whether `shown` lacks one of the traveller's writes, without an excuse. */
   #misses(shown: number): boolean {
     const isUnknown = (number: number) =>
       this.#lostUnlocated.includes(number) || (this.#unlocated.includes(number) && this.#world.isLost(this.id, number))

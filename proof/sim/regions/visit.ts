@@ -1,4 +1,4 @@
-/** One request of a traveller: he reads or writes in some region, with the token of his device. */
+/** One request of a traveller: a read or a write in some region, with the device's token. */
 import { LostWriteError, NoPrimaryError, NotArrivedError } from '../../../src/core/execution/errors.js'
 import type { SimulatedSession } from '../../../src/engines/simulated/simulated-session.js'
 import type { Row } from '../../../src/engines/simulated/statements.js'

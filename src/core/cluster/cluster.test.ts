@@ -560,13 +560,13 @@ describe('rule 8: there is one primary', () => {
     })
 
     test('of the operator are followed by all processes, and outbid by none', () => {
-      const [his, other] = [clusterAt(100, 80), clusterAt(100, 80)]
-      for (const cluster of [his, other]) {
+      const [appointing, other] = [clusterAt(100, 80), clusterAt(100, 80)]
+      for (const cluster of [appointing, other]) {
         cluster.observe(cluster.node('r1'), promoted(10, 0))
         cluster.observe(cluster.node('p'), old(12, 0))
       }
-      his.appoint(his.node('r1'), true)
-      expect(decisionOf(his)).toEqual(['r1', 1_000])
+      appointing.appoint(appointing.node('r1'), true)
+      expect(decisionOf(appointing)).toEqual(['r1', 1_000])
       other.observe(other.node('r1'), promoted(20, 1_000))
       expect(primaryOf(other)).toEqual(['r1', T2])
       other.observe(other.node('p'), old(22, 1))

@@ -360,7 +360,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
    * Runs `work` as soon as the request may start. Normally that is at once. In three cases the request waits first:
    *
    * - The process was idle: until all servers have been asked for their state (`database/watch.ts`).
-   * - The session's caller floods this process: until it is his turn (`fairness/admission.ts`).
+   * - The session's caller floods this process: until it is that caller's turn (`fairness/admission.ts`).
    * - The session has written in another region: until the write has arrived here, or a time limit ends
    *   (`regions/regions.ts`).
    *

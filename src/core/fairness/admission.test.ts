@@ -66,7 +66,7 @@ test('no session waits beyond the deadline, and then nothing keeps the event loo
   expect([admitted(), due.size]).toEqual([80, 0])
 })
 
-test('a caller who has the process to himself does not wait', () => {
+test('a caller that has the process to itself does not wait', () => {
   const { begin, endTurn } = setUp()
   begin('eve', 1)
   endTurn(ALONE_AFTER_MS)
@@ -91,7 +91,7 @@ test.each([
   ['every turn by default', { connections: 80, floodPerSecond: DATABASE_DEFAULTS.floodPerSecond }, 4],
   ['every turn without a limit', { connections: 80, floodPerSecond: Infinity }, 4],
   ['every turn if hardly anybody else comes', { connections: 80, othersEveryMs: 50 }, 4],
-  ['every turn if he has few connections', { connections: FLOOD }, 4],
+  ['every turn if it has few connections', { connections: FLOOD }, 4],
 ] as const)('a busy caller gets %s', async (_, given, perMs) => {
   const { connections, othersEveryMs, floodPerSecond } = { othersEveryMs: 10, floodPerSecond: 200, ...given }
   const { flood, pass } = setUp(floodPerSecond)

@@ -2,15 +2,15 @@
  * Lets callers take turns for the event loop.
  *
  * **The danger.** One client sends quick requests on 80 connections. No limit on a server is reached. But everybody
- * else now waits behind dozens of his requests: in the event loop, in the pool, and for the server's processors.
+ * else now waits behind dozens of its requests: in the event loop, in the pool, and for the server's processors.
  *
  * **A burst takes turns.** A place in this {@link FairQueue} is a session that lacks its first answer. When a caller has
- * {@link BURST} places, his further sessions wait. In each turn of the event loop, as many of them go on as other
- * callers have begun, and at least one. So the turns stay short, and he loses hardly any time. He is slowed down only
+ * {@link BURST} places, its further sessions wait. In each turn of the event loop, as many of them go on as other
+ * callers have begun, and at least one. So the turns stay short, and the caller loses hardly any time. It is slowed down only
  * if `floodPerSecond` is given (`flood-brake.ts`).
  *
  * A session never waits for another session's answer, so there is no deadlock. One request with a hundred statements
- * is one session, and does not wait. Nor does a caller who has the process to himself.
+ * is one session, and does not wait. Nor does a caller that has the process to itself.
  */
 import type { Clock, Timer } from '../support/clock.js'
 import { untilAborted } from '../support/until-aborted.js'
@@ -19,7 +19,7 @@ import { type BrakeOptions, FloodBrake } from './flood-brake.js'
 
 /** A browser opens six connections to one host. */
 export const BURST = 8
-/** A caller has the process to himself when nobody else has begun a session for this long. */
+/** A caller has the process to itself when nobody else has begun a session for this long. */
 export const ALONE_AFTER_MS = 1_000
 /** After this time a session goes on in any case. */
 export const MAX_WAIT_MS = 500

@@ -2,7 +2,7 @@
  * The queue in which callers wait for anything that is scarce (rule 7 in `ARCHITECTURE.md`).
  *
  * In the order of arrival, one client with 80 requests would put all of them before everybody else. So each caller has
- * a line of his own, which keeps its order. A free place goes to the caller who has the fewest. Among equals, the one
+ * a line of its own, which keeps its order. A free place goes to the caller who has the fewest. Among equals, the one
  * who was served last comes last.
  *
  * The queue does not know what a place is, or how many there are. Each request brings that rule: see {@link HasRoom}.
@@ -21,7 +21,7 @@ export type Leave = () => void
 export type HasRoom = (taken: number, own: number) => boolean
 
 /**
- * A rule by which no caller can take all of `limit` places: he gets one more only while more are free than he has. So
+ * A rule by which no caller can take all of `limit` places: it gets one more only while more are free than it has. So
  * one caller has at most half of them, two have a third each, and the last place goes only to a caller who has none.
  */
 export function hasFairShare(taken: number, own: number, limit: number): boolean {

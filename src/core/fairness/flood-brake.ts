@@ -1,10 +1,10 @@
 /**
- * Slows down one caller's flood, if the operator has given `floodPerSecond`. A client who follows each answer with a
- * new request keeps all processors busy, in whatever order Tidemark serves him. Only a lower rate leaves room for the
- * others. His line moves at that rate, or half as fast as all other callers together if that is more. This lasts only
+ * Slows down one caller's flood, if the operator has given `floodPerSecond`. A client that follows each answer with a
+ * new request keeps all processors busy, in whatever order Tidemark serves it. Only a lower rate leaves room for the
+ * others. The client's line moves at that rate, or half as fast as all other callers together if that is more. This lasts only
  * while the others are busy enough to gain from it.
  *
- * A caller floods when his backlog has been more than {@link FLOOD} sessions for {@link LATELY_MS}. The backlog is the
+ * A caller floods when its backlog has been more than {@link FLOOD} sessions for {@link LATELY_MS}. The backlog is the
  * sessions that wait, or have just gone on. Slow statements are no part of it: they keep no processor here busy.
  *
  * A busy service, or a crowd behind a proxy, has such a backlog, too. Only the operator knows which rate is wanted. So

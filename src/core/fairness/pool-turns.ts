@@ -1,7 +1,7 @@
 /**
  * Lets callers take turns while all connections of a pool are in use.
  *
- * A driver's pool serves in the order of arrival. So only one request of each caller waits there, and his others wait
+ * A driver's pool serves in the order of arrival. So only one request of each caller waits there, and its others wait
  * in a {@link FairQueue}. A place is a request that the pool has not answered yet.
  *
  * This changes only the order. A caller may still use every connection that is free. So it cannot cause a deadlock

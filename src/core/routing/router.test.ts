@@ -197,7 +197,7 @@ describe('down the ladder', () => {
     await bench.expectIdle()
   })
 
-  test('whoever waits first for a replica, and then for his turn, keeps his place', async () => {
+  test('a read that waits first for a replica, and then for a slot, keeps its place in the queue', async () => {
     const bench = new Bench(clusterAt(100, 50))
     const ladder = [wait({ budgetMs: 20 }), primary({ maxInFlight: 1 })]
     const { attempt, release } = gate()

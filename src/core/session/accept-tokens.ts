@@ -67,7 +67,7 @@ function withoutUncertainty(history: History): History {
  * Checks and decodes a token. For a refused token, publishes an event and returns `undefined`.
  *
  * A token from the future gets the same event, and counts all the same. Its signature is right, so the clocks of two
- * hosts differ. Without its position, a visitor without a login would miss his write.
+ * hosts differ. Without its position, visitors without a login would miss their own writes.
  */
 export function openToken(
   token: ConsistencyToken,

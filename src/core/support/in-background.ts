@@ -6,7 +6,7 @@
  * and trace, long after the request has ended.
  *
  * **The rule.** Work that outlives its caller, or that serves several callers, begins in {@link inBackground}. A caller
- * who awaits such work goes on in his own context.
+ * that awaits such work continues in its own context.
  */
 import { AsyncResource } from 'node:async_hooks'
 import { untraced } from './untraced.js'

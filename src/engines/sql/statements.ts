@@ -44,7 +44,7 @@ export interface PendingStatement<T extends SqlTypes> {
   readonly text: string | undefined
   readonly classified: T['classified']
   readonly options: QueryOptions
-  /** The caller's own connection to the primary, if he has one. */
+  /** The caller's own connection to the primary, if it has one. */
   readonly on?: NodeLease<T['lease']> | undefined
   /** For the engine: when the statement was sent for the first time. */
   firstSentAt: number | undefined
@@ -121,7 +121,7 @@ export abstract class SqlStatements<T extends SqlTypes> {
     return { ...classified, standby, forced: standby }
   }
 
-  /** Runs one statement outside a transaction. `on`: the caller's own connection to the primary, if he has one. */
+  /** Runs one statement outside a transaction. `on`: the caller's own connection to the primary, if it has one. */
   run(scope: Scope, input: Input<T>, values: Values<T>, options = NO_OPTIONS, on?: NodeLease<T['lease']>): Promise<T['result']> {
     const text = this.textOf(input)
     const ready = this.readyFor(scope, on === undefined ? text : undefined, options)

@@ -42,7 +42,7 @@ export interface TableTokenStoreOptions {
 /** The suffix in the name of the second table, which lists processes that could not store some positions. */
 export const MISSING = '_missing'
 
-/** The new position of a user, and the part of his stored one to remove: he was told that a failover may have lost it. */
+/** The new position of a user, and the part of the stored one to remove because it was reported as possibly lost. */
 export interface Raised {
   readonly key: string
   readonly position: Position
@@ -60,7 +60,7 @@ export interface PositionRows extends Required<Pick<TokenStore, 'incomplete' | '
 /** How to create the table when it is missing. */
 export interface TableSetUp {
   readonly name: string
-  /** The SQL that creates the table, and gives the user `application` his rights. */
+  /** The SQL that creates the table, and gives the user `application` its privileges. */
   readonly advice: string
   create(query: PrimaryQuery): Promise<unknown>
   /** What an error means. `raced`: another process is creating the table. */

@@ -49,7 +49,7 @@ export function roamingPaths(applications: Applications): Path[] {
   ]
 }
 
-/** A test user who takes his token from region to region. Each request opens a new session in the region where the user is. */
+/** A test user who takes a token from region to region. Each request opens a new session in the region where the user is. */
 class Traveller implements Client {
   readonly #applications: Applications
   readonly #trip: Trip

@@ -85,7 +85,7 @@ test.each(['replica-1', 'db-9'])('once it names %s instead, the old primary gets
   await save()
 })
 
-test('the operator counts more, until he lets go', async () => {
+test("the operator's choice takes precedence until it is released", async () => {
   db = await openWaiting(
     cluster,
     options(async () => 'replica-1'),

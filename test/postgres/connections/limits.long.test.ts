@@ -212,7 +212,7 @@ describe('while the only connection to the primary is in use', () => {
   })
 })
 
-test("while one of a caller's connections is still opening, his other writes use a connection that becomes free", async () => {
+test("while one of a caller's connections is still opening, its other writes use a connection that becomes free", async () => {
   let opening: Promise<void> | undefined
   const pool = { max: 2, onConnect: () => opening }
   await using pair = await openWaiting(cluster, { pool })

@@ -66,7 +66,7 @@ describe.skipIf(!existsSync(join(BIN, 'postgres')))('the oldest version of Postg
     rmSync(folder, { recursive: true })
   })
 
-  test('replicas serve views and policies, and an author sees his write', async () => {
+  test('replicas serve views and policies, and an author sees their own write', async () => {
     await until(async () => (await nodeFor('TABLE all_notes')) === 'replica', 'the replica serves')
     const author = db.session()
     await replica.query('SELECT pg_wal_replay_pause()')

@@ -156,7 +156,7 @@ describe('the SQL of the grants', () => {
     expect(await asSuperuser("SELECT FROM pg_roles WHERE rolname LIKE 'tidemark%'")).toEqual([])
   })
 
-  test('works for an administrator who is no superuser, twice, and leaves him no rights of the owner', async () => {
+  test("works for an administrator that is no superuser, twice, and leaves it none of the owner's privileges", async () => {
     const isOwner = "SELECT pg_has_role('tidemark_server', 'USAGE') AS owner"
     expect(await run('admin', 'postgres', grantsFor(['app']), grantsFor(['app']), isOwner)).toEqual([{ owner: false }])
     expect(await run('app', 'postgres', 'SELECT newest_timeline FROM tidemark.server(true)')).toEqual([

@@ -83,7 +83,7 @@ test('the owner restores it without owners and grants', async () => {
   expect(await restored([grantsFor(['app'])], restore, 'owner')).toEqual([{ body: 'kept', granted: false }])
 })
 
-test("the owner keeps his grants by the page's commands, and needs them", async () => {
+test("the owner keeps its grants by the page's commands, and needs them", async () => {
   const restore = RECIPE.replace('postgres://owner@db-1/app', '"$URL"')
   expect(await restored(BOTH, restore, 'owner')).toEqual([{ body: 'kept', granted: true }])
   await expect(restored(BOTH, PLAIN, 'owner')).rejects.toThrow(/tidemark_/)

@@ -2,7 +2,7 @@
  * What plain statements leave on a connection: `LAST_INSERT_ID()`, `FOUND_ROWS()`, `ROW_COUNT()` and warnings. A reset
  * after each statement would cost too much. So one statement clears them, before another user can ask for them.
  *
- * It is too late to clear the id when the user asks for it: his own INSERT may have set it or not, and the answer does
+ * It is too late to clear the id when the user asks for it: their own INSERT may have set it or not, and the answer does
  * not tell. So the id is cleared before the first read or write of a user who keeps the connection. That statement
  * replaces the other traces, except that a write leaves `FOUND_ROWS()`.
  */

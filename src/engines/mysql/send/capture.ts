@@ -3,7 +3,7 @@
  *
  * The server puts a commit's GTID into the header that ends the statement, so most writes cost no position query. But no
  * header ends an answer with rows (`SELECT f()`, `INSERT … RETURNING`) or an error, and a missing GTID never comes later.
- * A write that changes nothing has no GTID either, yet its user expects to read what he has "written": another's
+ * A write that changes nothing has no GTID either, yet its user expects to read what was "written": another's
  * commit of the same value, which a replica may lack. In all these cases the server is asked.
  */
 import type { Position } from '../../../core/position/position.js'

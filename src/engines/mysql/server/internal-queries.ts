@@ -77,7 +77,7 @@ export const tablesQuery = (all: boolean): string =>
     FROM information_schema.TABLES WHERE table_schema ${OF_APPLICATION}
     ${all ? '' : "AND (table_type = 'VIEW' OR engine = 'MEMORY')"} LIMIT 1000000`
 
-/** Whether the user sees the triggers of all tables that he may change. MySQL shows them only with the right TRIGGER. */
+/** Whether the user sees the triggers of all tables that it may change. MySQL shows them only with the right TRIGGER. */
 export function seesTriggers(grants: readonly Row[]): boolean {
   const lines = grants.map(row => /^GRANT (.*?) ON (\S+)/.exec(Object.values(row)[0] ?? '') ?? [])
   const has = (rights = '') => /\b(ALL PRIVILEGES|TRIGGER)\b/.test(rights)

@@ -123,7 +123,7 @@ export class PooledLease implements Lease {
     const { tag } = this
     this.isReset = false
     if (state === 'none' || tag.leftState === 'any') return
-    // Not if this user has used sequences himself: then he must see his own values.
+    // Not if this user has used sequences, because users must see their own values.
     if (state === 'any' && tag.leftState === 'none' && tag.hasOldSequences) forgetSequences(this.connection)
     tag.leftState = state
   }

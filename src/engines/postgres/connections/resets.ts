@@ -14,7 +14,7 @@ import { resetPooled } from './pooled-reset.js'
 import { resetConnection } from './reset-connection.js'
 import type { SetUps } from './set-up.js'
 
-/** A caller waits at most this long for a reset. It may hang on a lock, and that is not his trouble (rule 11). */
+/** A caller waits at most this long for a reset. It may hang on a lock, which is not the caller's concern (rule 11). */
 const WAIT_MS = 50
 
 type ProbeMode = (connection: Connection) => Promise<PoolMode>

@@ -4,8 +4,8 @@
  * The driver emits events in the asynchronous context of its socket, which belongs to no caller (`in-background.ts`).
  * Here a listener runs in the context of the present user of the client:
  *
- * - If he has added the listener, it runs where he added it.
- * - If the listener is older, it runs where he checked the client out. It never runs in an earlier user's session.
+ * - If that user has added the listener, it runs where it was added.
+ * - If the listener is older, it runs where the client was checked out. It never runs in an earlier user's session.
  */
 import { AsyncResource } from 'node:async_hooks'
 import { EventEmitter } from 'node:events'

@@ -35,7 +35,7 @@ export function dropVirtualPid(id: number): void {
 
 /**
  * Carries out a statement that cancels a client by its virtual PID. Resolves to a statement that gives the caller the
- * result which he expects. Returns `undefined` for any other statement.
+ * expected result. Returns `undefined` for any other statement.
  */
 export function cancelByVirtualPid(input: QueryInput, values: readonly unknown[] | undefined): Promise<QueryInput> | undefined {
   if (clients.size === 0) return undefined

@@ -20,7 +20,7 @@ const MAX_MISSING = 50
 
 /**
  * SQL for an array of the large objects that may be Tidemark's, and of their neighbours. The index bounds the work.
- * BETWEEN would look up its operators by the search path, where a user could have put operators of his own.
+ * BETWEEN would look up its operators by the search path, where a user could have put other operators.
  */
 export const OBJECTS = `ARRAY(SELECT oid FROM pg_catalog.pg_largeobject_metadata
          WHERE oid OPERATOR(pg_catalog.>) '${DECISIONS - MAX_DECISION}'

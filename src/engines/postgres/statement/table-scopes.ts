@@ -4,7 +4,7 @@
  * notes the write's position for each of them.
  *
  * **The danger.** A session sends a write W, and then a read R. If R does not wait for W, then R may run on a replica
- * without W. The user still sees all his writes only if W does not change the result of R.
+ * without W. The user still sees all their writes only if W does not change the result of R.
  *
  * **The claim.** Take a write W, a read R, and one state of the catalog. If W can change the result of R, then one
  * of these is true:

@@ -51,11 +51,11 @@ export interface PositionTable {
 }
 
 /**
- * Returns the SQL for the table of positions. Each user has one row with all his positions. The lock on that row
+ * Returns the SQL for the table of positions. Each user has one row with all their positions. The lock on that row
  * makes concurrent changes wait for each other.
  *
  * A user may have positions in several histories, after a failover for example. With one row for each history, one
- * process could remove a user while another stores his positions. Then only some rows would be left, and readers
+ * process could remove a user while another stores that user's positions. Then only some rows would be left, and readers
  * would take them for all.
  */
 export function positionTable(table: string): PositionTable {
