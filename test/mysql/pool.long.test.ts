@@ -297,6 +297,14 @@ describeEachFlavor('the pool', flavor => {
       })
     })
 
+    test("the primary runs a session's serializable transaction, even if it is read-only", async () => {
+      const session = (await kit.open()).session()
+      const nodeWith = (options: object) => session.transaction(each => one(each, WHERE), { readOnly: true, ...options })
+
+      await expect.poll(() => nodeWith({})).toBe('replica')
+      expect(await nodeWith({ isolationLevel: 'serializable' })).toBe('primary')
+    })
+
     test('one that has read from the replica leaves no state there', async () => {
       await withConnection(await kit.open(), async connection => {
         await connection.query('START TRANSACTION READ ONLY')

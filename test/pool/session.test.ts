@@ -42,6 +42,14 @@ test('a transaction runs at the requested isolation level, or not at all', async
   await expect(inside).rejects.toThrow('query() of a transaction has no option "on"')
 })
 
+test('a serializable transaction goes straight to the primary, even if it is read-only', async () => {
+  const session = db.session()
+
+  await session.transaction(sql => sql.query('select 1'), { readOnly: true, isolationLevel: 'serializable' })
+
+  expect(session.lastOutcome).toMatchObject({ node: 'primary', reason: 'isolation' })
+})
+
 test('a deadline holds for reads without a guarantee, too', async () => {
   await expect(db.eventual.query('select pg_sleep(60)', [], { timeoutMs: 50, on: 'replica' })).rejects.toMatchObject({
     name: 'TimeoutError',

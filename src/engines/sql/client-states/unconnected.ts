@@ -58,7 +58,8 @@ export function holdConnectionFor<T extends SqlTypes>(
   const { scope, options, classified } = statement
   const { kind, hint } = classified.statement
   const readOnly = plain?.isDeferred || (kind === 'begin' && classified.statement.readOnly && !requestsPrimary(statement))
-  if (!readOnly) return client.holdConnection(scope, options, plain)
+  // The options of `session.transaction()` may say `readOnly` although its isolation level needs the primary.
+  if (!readOnly) return client.holdConnection(scope, copyWith(options, { readOnly }), plain)
 
   return client.holdConnection(scope, copyWith(options, { on: options.on ?? hint, readOnly }), plain).catch(error => {
     const isRefusedByLadder = error instanceof NotServedError || error instanceof NotReadyError
