@@ -134,6 +134,19 @@ describe.each([
     await expect(read()).rejects.toThrow(NotReadyError)
   })
 
+  test("after a pause, a write that the replicas lack does not bypass the ladder's limit for the primary", async () => {
+    const { db, pass, pauseReplicas, browser } = await begin()
+    const fullPrimary = { ...primary(), step: () => undefined }
+    const ladder = [replica(), fullPrimary, notReady()]
+    pauseReplicas()
+    await browser.write(db, 'k')
+    await pass(MINUTE)
+
+    const read = async () => (await browser.send(db, 'GET', session => session.read(['k'], { ladder }))).arrive()
+
+    await expect(read()).rejects.toThrow(NotReadyError)
+  })
+
   test('a WebSocket whose window has ended does not need the primary', async () => {
     const { cluster, db, pass, browser } = await begin()
     const handshake = await browser.send(db, 'GET', async session => session.expectLateWrites(MINUTE))

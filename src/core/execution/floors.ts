@@ -13,24 +13,21 @@ import type { Session } from '../session/session.js'
 import { neededBy } from '../token/history.js'
 import type { ScopeId } from '../token/scope.js'
 
-/**
- * Sets `Fence.floor` if a replica has the user's known writes, but none has the floor. After tokens may have expired, the primary
- * also serves if the replicas lack the known writes: applications whose ladder omits it rely on that since 0.6.0.
- */
+/** Sets `Fence.floor` if no replica has the floor, and that is only a precaution, or the user's tokens may have expired. */
 export function withFloor(fence: Fence, session: Session, cluster: Cluster, scopes: readonly ScopeId[] | undefined): Fence {
   const { causal, guarantee } = session
   const withoutFloor = causal.withoutFloor ?? (causal.expired && causal.history)
   if (withoutFloor === undefined || opensOnReplica(fence, cluster)) return fence
 
-  // Without any replica the ladder decides, or everybody who has ever written would bypass its limits.
-  const hasReplica = opensOnReplica(NO_FENCE, cluster)
-  if (causal.expired !== undefined && cluster.writable && hasReplica) return { ...fence, floor: 'blocks' }
-  if (fence.kind === 'possibly-lost') return fence
+  // Without any replica the ladder decides, or everybody who has ever written would bypass it.
+  const isAfterPause = causal.expired !== undefined && cluster.writable && opensOnReplica(NO_FENCE, cluster)
+  const unproven: Fence = isAfterPause ? { ...fence, floor: 'expired' } : fence
+  if (fence.kind === 'possibly-lost') return unproven
 
   const history = causal.inThisRegion(withoutFloor)
   const known = fenceOf(history, guarantee, cluster, scopes)
   const isProven = opensOnReplica(known, cluster)
-  if (cluster.writable) return isProven ? { ...fence, floor: 'blocks' } : fence
+  if (cluster.writable) return isProven ? { ...fence, floor: 'blocks' } : unproven
 
   const mayGuess = !isProven && causal.expired !== undefined && !history.uncertain
   if (mayGuess && allReplicasSeemToHave(neededBy(history, guarantee, scopes), cluster)) return { kind: 'none', floor: 'dropped' }

@@ -11,7 +11,7 @@ import type { ReplicaErrors } from '../execution/replica-errors.js'
 import type { LatestFences } from '../latest/latest-fences.js'
 import { type Fence, NO_FENCE } from '../routing/fence.js'
 import type { CacheEntry, Ladder } from '../routing/ladder.js'
-import { primary } from '../routing/primary.js'
+import { primary, usesPrimary } from '../routing/primary.js'
 import type { ReadRequest, RequestOrder } from '../routing/walk.js'
 import type { Bookmark } from '../session/bookmark.js'
 import type { ReadNeeds } from '../session/request-needs.js'
@@ -81,8 +81,9 @@ export function requestFor(
   order: RequestOrder | undefined,
 ): ReadRequest {
   const { session, options, needs } = read
-  const isBlockedByFloor = fence.floor === 'blocks'
-  const ladder = ladderFor(isBlockedByFloor ? { ...read, needs: { ...needs, primary: 'last-rung' } } : read, context)
+  const own = ladderFor(read, context)
+  const addsPrimary = fence.floor === 'blocks' || (fence.floor === 'expired' && !own.some(usesPrimary))
+  const ladder = addsPrimary ? ladderFor({ ...read, needs: { ...needs, primary: 'last-rung' } }, context) : own
 
   return {
     fence,

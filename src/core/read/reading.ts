@@ -186,7 +186,8 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
   /** @internal Whether the read needed the primary only for a floor or its request's order, and the primary has failed since. */
   mayDropFloor(error: unknown): boolean {
     const isNotServed = error instanceof NotServedError
-    const wasBlocked = isNotServed && this.#walk?.request.fence.floor === 'blocks'
+    const floor = this.#walk?.request.fence.floor
+    const wasBlocked = isNotServed && (floor === 'blocks' || floor === 'expired')
     const wasRaised = (isNotServed || error instanceof NotReadyError) && this.#requestRead?.ownFence !== undefined
     return (wasBlocked || wasRaised) && !this.#parts.context.cluster.writable
   }
