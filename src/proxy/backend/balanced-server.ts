@@ -43,7 +43,7 @@ export class BalancedServer {
   problemIn({ system, lineage }: Cluster): string | undefined {
     const { seen } = this
     if (seen.system !== system) return 'belongs to another cluster'
-    if (seen.role !== 'replica') return 'takes writes'
+    if (seen.role !== 'replica') return 'accepts writes'
     return seen.epoch === undefined || lineageOf(seen.system, seen.epoch) === lineage ? undefined : 'follows another timeline'
   }
 
