@@ -9,6 +9,7 @@ import { checkQuorums } from '../routing/quorum.js'
 import type { WritePolicy } from '../routing/write-policy.js'
 import { describeValue } from '../support/describe-value.js'
 import { ConfigurationError } from '../support/errors.js'
+import { skippedNodeWarning } from './start-checks.js'
 
 export interface MembershipContext<S extends NodeSpec, N extends EngineNode> {
   readonly engine: Pick<Engine<S, N>, 'connect' | 'authority'>
@@ -65,7 +66,7 @@ export class Membership<S extends NodeSpec, N extends EngineNode> {
       await this.remove(spec.id)
       throw new ConfigurationError(`${twinOf.id} and ${node.id} are two addresses of the same server; list it once`)
     }
-    if (!node.usable) warn(`skipping ${node.id}: ${node.problem?.reason}`)
+    if (!node.usable) warn(skippedNodeWarning(node))
   }
 
   /**

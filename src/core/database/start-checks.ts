@@ -1,10 +1,13 @@
 /** Checks the nodes when a database starts, and tells the operator what is wrong with them. */
 
 import type { Cluster } from '../cluster/cluster.js'
+import type { Node } from '../node/node.js'
 import type { Clock } from '../support/clock.js'
 import { ConfigurationError } from '../support/errors.js'
 
 const TRIES_AT_START = 5
+const NO_CONNECTION_ADVICE = 'Check the host, port, user, password and database in each URL, and that the servers are running.'
+const SKIPPED_ADVICE = 'Check its URL, and that the server is running. Tidemark keeps retrying.'
 
 /**
  * Calls `poll` again while no server answers within `timeoutMs`. A server that wakes from sleep misses the first
@@ -23,6 +26,26 @@ export function effectOfNoPrimary(isRemoteRegion: boolean): string {
   return isRemoteRegion ? 'users who have written in that region may wait for their writes' : 'all writes fail'
 }
 
+/** The warning for a node that cannot be used when it is first polled. */
+export function skippedNodeWarning(node: Node): string {
+  const warning = `skipping ${describeProblem(node)}`
+  return failedToConnect(node) ? withAdvice(warning, SKIPPED_ADVICE) : warning
+}
+
+/** A `ConfigurationError` comes from a server that responded, and already includes its own fix. */
+function failedToConnect(node: Node): boolean {
+  return !node.reachable && !(node.problem?.cause instanceof ConfigurationError)
+}
+
+function describeProblem(node: Node): string {
+  return `${node.id}: ${node.problem?.reason}`
+}
+
+/** A driver's message may or may not end with a period. */
+function withAdvice(problem: string, advice: string): string {
+  return `${problem.replace(/\.$/, '')}. ${advice}`
+}
+
 interface LogOptions {
   readonly patient: boolean
   readonly isRemoteRegion: boolean
@@ -34,14 +57,15 @@ export function logProblems(cluster: Cluster, warn: (message: string) => void, {
   // One line has said that the primary serves everything.
   if (primary?.refusal !== undefined) return
   const unusable = nodes.filter(node => !node.usable)
-  const reasons = unusable.map(node => `${node.id}: ${node.problem?.reason}`)
   // In a dispute the servers work, and the operator has to choose one of them. That is no reason to fail.
   if (unusable.length === nodes.length && !patient && dispute === undefined) {
-    throw new ConfigurationError(`no server can be used. ${reasons.join('; ')}`, { cause: unusable[0]?.problem?.cause })
+    const problem = `no server can be used. ${unusable.map(describeProblem).join('; ')}`
+    const message = nodes.every(failedToConnect) ? withAdvice(problem, NO_CONNECTION_ADVICE) : problem
+    throw new ConfigurationError(message, { cause: unusable[0]?.problem?.cause })
   }
   if (dispute !== undefined) warn(`no server is used as the primary: ${dispute}`)
-  for (const reason of reasons) {
-    if (dispute === undefined || !reason.includes(dispute)) warn(`skipping ${reason}`)
+  for (const node of unusable) {
+    if (dispute === undefined || !describeProblem(node).includes(dispute)) warn(skippedNodeWarning(node))
   }
   if (nodes.length > unusable.length && !nodes.some(node => node.role === 'replica')) {
     warn('no replica can be used: every read goes to the primary')
