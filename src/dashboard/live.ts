@@ -5,6 +5,7 @@ import { type Events, listen } from '../core/events/events.js'
 import { type HistogramSnapshot, quantile, recordedBetween } from '../core/events/histogram.js'
 import { PRIMARY_REASONS, type PrimaryReason } from '../core/events/primary-reason.js'
 import type { Counts, Stats } from '../core/events/stats.js'
+import { readablePosition } from '../core/position/readable-position.js'
 import type { Clock, Timer } from '../core/support/clock.js'
 import { type BudgetState, budgetState, type ShownBudget } from './shown-budget.js'
 
@@ -92,7 +93,7 @@ export class Live {
     this.#unlisten = listen(db.name, {
       'tidemark:warning': ({ message }) => keep(this.#warnings, { message }),
       'tidemark:possibly-lost': ({ position, verdict }: Events['tidemark:possibly-lost']) =>
-        keep(this.#lost, { position, verdict }),
+        keep(this.#lost, { position, verdict, message: `${readablePosition(position)}: ${verdict}` }),
       'tidemark:token-rejected': ({ reason }: Events['tidemark:token-rejected']) => keep(this.#rejected, { reason }),
     })
     const again = () => {

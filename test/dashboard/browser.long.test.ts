@@ -140,7 +140,7 @@ describe.skipIf(chromiumMissing !== undefined)(`in Chromium${title}`, () => {
     expect(wrong).toEqual([])
   })
 
-  test('follows what happens: reads, a rejected token, a warning, a paused replica', async () => {
+  test('follows what happens: reads, a rejected token, a warning, a lost write, a paused replica', async () => {
     await open()
     const reads = async () => Number((await text('#rungs tbody')).match(/replica\s+([\d,]+)/)?.[1]?.replace(',', '') ?? 0)
     const before = await reads()
@@ -150,6 +150,9 @@ describe.skipIf(chromiumMissing !== undefined)(`in Chromium${title}`, () => {
     await expect.poll(() => text('#rejected'), { timeout: 10_000 }).toContain('malformed')
     publish('tidemark:warning', () => ({ db: db.name, message: HOSTILE }))
     await expect.poll(() => text('#warnings'), { timeout: 10_000 }).toContain(HOSTILE)
+    const position = '7725432731323357623/1@29138512'
+    publish('tidemark:possibly-lost', () => ({ db: db.name, position, verdict: 'possibly-lost', lineage: undefined }))
+    await expect.poll(() => text('#lost'), { timeout: 10_000 }).toContain('0/1BC9E50, timeline 1: possibly-lost')
     await cluster.pause('replica-2')
     try {
       await db.session().query('INSERT INTO notes VALUES (1)')

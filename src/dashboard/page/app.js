@@ -270,7 +270,7 @@ function show(state) {
   showBudgets(state.budgets)
   showAlerts(state.alerts)
   showEvents('#warnings', state.warnings, ({ message }) => message)
-  showEvents('#lost', state.lost, ({ position, verdict }) => `${position}: ${verdict}`)
+  showEvents('#lost', state.lost, ({ message }) => message)
   showEvents('#rejected', state.rejected, ({ reason }) => reason)
 }
 
