@@ -19,6 +19,7 @@ export function withFloor(fence: Fence, session: Session, cluster: Cluster, scop
   const withoutFloor = causal.withoutFloor ?? (causal.expired && causal.history)
   if (withoutFloor === undefined || opensOnReplica(fence, cluster)) return fence
 
+  // In 0.6.0 the primary serves the first read after a pause, and applications whose ladder omits it rely on that.
   // Without any replica the ladder decides, or everybody who has ever written would bypass it.
   const isAfterPause = causal.expired !== undefined && cluster.writable && opensOnReplica(NO_FENCE, cluster)
   const unproven: Fence = isAfterPause ? { ...fence, floor: 'expired' } : fence

@@ -31,7 +31,7 @@ import type { ScopeId } from '../token/scope.js'
  * `floor`: only a precaution of Tidemark keeps the read from a replica (`execution/floors.ts`). If it `blocks`, the primary
  * serves even if the ladder omits it. Without a primary the floor is `dropped`, and the outcome says `eventual`.
  * With `expired`, the replicas also lack a known write of a user who has paused. The primary then serves if the ladder has no
- * rung for it, as applications expect since 0.6.0, but such a rung keeps its limits.
+ * rung for it. An existing rung keeps its limits.
  *
  * `isLatest`: the fence stands for the guarantee `latest`, or for commit wait. If only the primary may serve, `because`
  * says why.
