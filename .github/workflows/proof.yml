@@ -12,7 +12,7 @@ permissions:
 jobs:
   proof:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 120
     # As in ci.yml: the tests of some mutants need PgBouncer and HAProxy.
     container:
       image: node:20-bookworm
@@ -27,4 +27,6 @@ jobs:
           init-shell: none
       - run: npm ci --no-audit --no-fund
       - run: npm run setup:servers
+      - name: Run the tests that .ci/run leaves out
+        run: npm run test:long -- test/proof/chaos test/proof/environments test/postgres/regions/unsound
       - run: npm run proof
