@@ -1,7 +1,7 @@
 // Writes the tables of docs/performance.md and the README, and draws their pictures, from the results in docs/data.
 // `node bench/page.mjs`. It prints the tables, too. To measure the results again first:
 //
-//   npm run --silent bench -- relief --json > docs/data/relief.json
+//   npm run --silent bench -- relief --rate 120 --json > docs/data/relief.json
 //   npm run --silent bench -- primary --json > docs/data/primary.json
 //   npm run --silent bench -- outage --json > docs/data/outage.json
 //   npm run --silent bench -- overhead --json > docs/data/overhead.json

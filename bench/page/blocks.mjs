@@ -24,10 +24,10 @@ const PATHS = {
 export function overhead({ ratios }) {
   const [inFlight] = Object.keys(Object.values(ratios)[0])
   const cellsOf = ({ cpu, control, ...throughput }) => [
-    cpu.error === undefined ? withRange(ratio, cpu.ratio, cpu) : `${ratio(cpu.ratio)} ± ${ratio(cpu.error)}`,
+    `${ratio(cpu.ratio)} ± ${ratio(cpu.error)}`,
     count(cpu.ownUs - cpu.baselineUs),
     ratio(throughput.median),
-    control === undefined ? 'none' : `${ratio(control.ratio)}${control.isOff ? ', off' : ''}`,
+    `${ratio(control.ratio)}${control.isOff ? ', off' : ''}`,
   ]
   return table(
     [`Relative to the driver's pool, ${inFlight} in flight`, 'CPU in Node', 'Added CPU, µs', 'Throughput', 'Control'],
