@@ -159,7 +159,7 @@ export class PoolRequests {
     return (nodes().length > 1 || statements.executor.hasRegions) && this.primary.pool.options.max === 1
   }
 
-  /** Takes the turn if it is free. So the first caller's connection is under way when its call returns. */
+  /** Takes the slot if it is free, so that the first caller is already connecting when its call returns. */
   #enterNow(): Leave | undefined {
     this.#oneAtATime ??= new FairQueue(this.#options.statements.executor.clock)
     return this.#oneAtATime.taken === 0 ? this.#oneAtATime.enter(this) : undefined
