@@ -16,6 +16,8 @@ export interface Use<L extends Lease> {
   readonly lease: L
   /** Whether this use is a read that another node can serve as well. */
   readonly movesOn: boolean
+  /** Whether this use is a read that stops waiting for a silent primary, too. */
+  readonly leavesPrimary: boolean
   /**
    * The name of the node that replaces this connection's server as the primary. The connection was cut then, and
    * any later answer on it does not count. `undefined`: the connection was not cut for that reason.
@@ -23,6 +25,14 @@ export interface Use<L extends Lease> {
   successor: string | undefined
   /** The index in the list of all uses. */
   index: number
+}
+
+/** A caller that waits for a connection. */
+interface Arrival {
+  readonly node: Node
+  readonly toPrimary: boolean
+  /** See {@link Use.leavesPrimary}. */
+  readonly leavesPrimary: boolean
 }
 
 /**
@@ -34,7 +44,8 @@ export interface Use<L extends Lease> {
  *
  * **The rules.**
  *
- * 1. A node cannot be reached, and is not the primary: its reads are cut if another node can serve them.
+ * 1. A node cannot be reached: its reads are cut if another node can serve them. On the primary, that holds only for reads
+ *    that a replica would have served but for their request's order (`read/request-order.ts`).
  * 2. Another server becomes the primary: everything is cut that was sent to the old server as the primary. The new
  *    server may be another node, or have the same address. Reads that another node can serve may finish if the old
  *    server still answers.
@@ -42,7 +53,7 @@ export interface Use<L extends Lease> {
  *    other evidence speaks against it, or when its address leads to a replica. To wait for the successor would be too
  *    late: the old server goes on committing, and the successor may never get these commits.
  *
- * While the primary is only silent or read-only, nothing is cut. It may come back, and may have executed the statements.
+ * While the primary is only silent or read-only, nothing else is cut. It may come back, and may have executed the statements.
  * A promotion cuts nothing either, until Tidemark has accepted the new primary (`succession.ts`).
  */
 export class InFlight<L extends Lease> {
@@ -56,7 +67,7 @@ export class InFlight<L extends Lease> {
    */
   readonly #successors = new WeakMap<L, string>()
   /** Callers that wait for a connection. Each key is a function that sends its caller to look for another node. */
-  readonly #arriving = new Map<() => void, { readonly node: Node; readonly toPrimary: boolean }>()
+  readonly #arriving = new Map<() => void, Arrival>()
   /** The primary as it was when it was accepted. */
   #primary: Node | undefined
   #timeline: string | undefined
@@ -86,8 +97,8 @@ export class InFlight<L extends Lease> {
   }
 
   /** Registers a connection that is about to be used. Call it before a statement is sent. */
-  enter(node: Node, lease: L, movesOn: boolean): Use<L> {
-    const use = { node, lease, movesOn, successor: this.#successors.get(lease), index: this.#uses.length }
+  enter(node: Node, lease: L, movesOn: boolean, leavesPrimary = false): Use<L> {
+    const use = { node, lease, movesOn, leavesPrimary, successor: this.#successors.get(lease), index: this.#uses.length }
     this.#uses.push(use)
     return use
   }
@@ -105,7 +116,7 @@ export class InFlight<L extends Lease> {
    * Waits for a connection to `node`. Resolves to `undefined` when the caller should look for another node:
    *
    * - `node` was the primary, and another server has taken over.
-   * - `node` was not the primary, and cannot be reached any more.
+   * - `node` cannot be reached any more, and was not the primary or the caller `leavesPrimary`.
    *
    * Then, and when `signal` aborts, the signal that `acquire` has got aborts. So the request leaves the pool's queue.
    * `given` lets the caller end the wait, too.
@@ -115,6 +126,7 @@ export class InFlight<L extends Lease> {
     acquire: (signal: AbortSignal) => Promise<L>,
     signal?: AbortSignal,
     given?: AbortController,
+    leavesPrimary = false,
   ): Promise<L | undefined> {
     return new Promise((resolve, reject) => {
       signal?.throwIfAborted()
@@ -131,7 +143,7 @@ export class InFlight<L extends Lease> {
       }
       signal?.addEventListener('abort', abort)
       const acquiring = acquire(wait.signal)
-      this.#arriving.set(giveUp, { node, toPrimary: node === this.#cluster.primary })
+      this.#arriving.set(giveUp, { node, toPrimary: node === this.#cluster.primary, leavesPrimary })
       acquiring.then(
         lease => {
           if (end() && !wait.signal.aborted) return resolve(lease)
@@ -149,10 +161,7 @@ export class InFlight<L extends Lease> {
 
   #update(changed: Node): void {
     const { primary, lineage } = this.#cluster
-    if (!changed.reachable && changed !== primary) {
-      this.#end(use => use.movesOn && use.node === changed)
-      this.#turnAway(({ node, toPrimary }) => node === changed && !toPrimary)
-    }
+    if (!changed.reachable) this.#endUnreachable(changed)
     if (primary === undefined) {
       this.#endDeposed()
       return
@@ -171,6 +180,19 @@ export class InFlight<L extends Lease> {
     this.#turnAway(({ toPrimary }) => toPrimary)
   }
 
+  /** Rule 1. */
+  #endUnreachable(lost: Node): void {
+    if (lost !== this.#cluster.primary) {
+      this.#end(use => use.movesOn && use.node === lost)
+      this.#turnAway(({ node, toPrimary }) => node === lost && !toPrimary)
+      return
+    }
+
+    // No other server has taken over, so these reads fail as on any broken connection.
+    for (const { lease } of this.readsOn(lost).filter(use => use.leavesPrimary)) this.#cut(lost, lease)
+    this.#turnAway(({ node, leavesPrimary }) => node === lost && leavesPrimary)
+  }
+
   #endDeposed(): void {
     const { dispute, appointed } = this.#cluster
     const isDeposed = ({ node, lease, movesOn }: Use<L>) =>
@@ -182,7 +204,7 @@ export class InFlight<L extends Lease> {
     if (dispute !== undefined) this.#turnAway(({ toPrimary }) => toPrimary)
   }
 
-  #turnAway(isMeant: (arrival: { readonly node: Node; readonly toPrimary: boolean }) => boolean): void {
+  #turnAway(isMeant: (arrival: Arrival) => boolean): void {
     for (const [giveUp, arrival] of this.#arriving) {
       if (!isMeant(arrival)) continue
       this.#arriving.delete(giveUp)

@@ -274,6 +274,11 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     return this.#requestRead.raise(walk, source)
   }
 
+  /** Whether only its request's order can have sent the read to the primary. A stream could not start again. */
+  get #leavesPrimary(): boolean {
+    return this.#requestRead?.ownFence !== undefined && this.#read.options.isStream !== true
+  }
+
   #lowerFence(walk: Walk, requestRead: RequestRead): Promise<void> {
     this.#abandonAttempt()
     return requestRead.restoreFence(walk)
@@ -331,7 +336,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
 
     let lease: L | undefined
     try {
-      lease = await inFlight.arrival(node, own => this.#acquire(attempt, node, pool, own), signal, wait)
+      lease = await inFlight.arrival(node, own => this.#acquire(attempt, node, pool, own), signal, wait, this.#leavesPrimary)
     } catch (error) {
       if (moved === undefined) throw signal?.aborted ? error : this.#connectFailed(error, node)
     } finally {
@@ -434,7 +439,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
       doubts: session?.causal.doubts ?? 0,
       floor: session && readFloor(node, cluster),
       staleMs: session && cluster.stalenessMs(node, clock.now()),
-      use: isTransaction ? undefined : this.#parts.inFlight.enter(node, lease, true),
+      use: isTransaction ? undefined : this.#parts.inFlight.enter(node, lease, true, this.#leavesPrimary),
     }
   }
 

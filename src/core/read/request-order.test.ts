@@ -11,6 +11,8 @@ import { singleReplica } from '../routing/single-replica.js'
 
 const ALONE = [{ id: 'a' }, { id: 'b' }]
 const BALANCED = [{ id: 'a' }, { id: 'reader', balanced: true }]
+const HOUR_MS = 3_600_000
+const WITHOUT_TIMEOUTS = { nodes: ALONE, connectTimeoutMs: HOUR_MS, statementTimeoutMs: HOUR_MS }
 
 /** The primary is `a`. */
 async function newWorld(config: Partial<SimulatedDatabaseConfig> = { nodes: ALONE }) {
@@ -167,6 +169,32 @@ describe('no read fails for the rule', () => {
     await pass(ms)
 
     expect(await read(page)).toMatchObject({ node: 'b', value: 1, possiblyLost: false })
+  })
+
+  test('if the primary has just gone silent, so that reads wait for its answer or for a connection', async () => {
+    const { cluster, during, read, pageFromPrimary } = await newWorld(WITHOUT_TIMEOUTS)
+    const page = await pageFromPrimary()
+    await read(page)
+    cluster.freeze('a')
+
+    const reads = await during(() => Promise.all(Array.from({ length: 8 }, () => page.read(['k']))))
+
+    expect(reads).toMatchObject(Array(8).fill([{ value: '1' }]))
+  })
+
+  test('if the primary is silent for a while, and no replica can take the read back', async () => {
+    const { cluster, during, pass, read, pageFromPrimary } = await newWorld(WITHOUT_TIMEOUTS)
+    const page = await pageFromPrimary()
+    await read(page)
+    cluster.freeze('a')
+    const reading = page.read(['k'])
+    await pass(100)
+    cluster.crash('b')
+    await pass(3_000)
+
+    cluster.thaw('a')
+
+    expect(await during(() => reading)).toMatchObject([{ value: '2' }])
   })
 
   test('if the primary dies while reads queue for it', async () => {

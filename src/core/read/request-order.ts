@@ -17,6 +17,7 @@
  * - A read that the application has sent to the primary binds no later read. Otherwise one check of a login would keep every
  *   page on the primary. Scoped reads are exempt too, since their purpose is to ignore other writes.
  * - A read that the application keeps off the primary is not bound, nor is any read while the primary is down. Both could fail.
+ *   A read that is on the primary for this rule does not wait for a primary that has gone silent (`execution/in-flight.ts`).
  * - The servers behind a balanced address count as one. To tell them apart, each read would need a position query.
  * - Sessions without a request, and those that outlive it, are not bound. They could stay on the primary for days.
  */
@@ -151,7 +152,8 @@ export class RequestRead {
 
   /**
    * Starts the read again with its own fence. A broken connection does not prove that the primary is down, so the monitor
-   * checks that first. If the primary answers, the fence is raised again, and the primary gets another attempt.
+   * checks that first. If the primary answers, the fence is raised again, and the primary gets another attempt. Otherwise it
+   * remains the last resort.
    */
   async restoreFence(walk: Walk): Promise<void> {
     const { cluster } = this.#context
@@ -159,7 +161,7 @@ export class RequestRead {
     await this.#checkPrimary(request.signal)
 
     this.#doubtsPrimary = false
-    if (cluster.writable) walk.excluded?.delete(cluster.primary!)
+    if (cluster.primary !== undefined) walk.excluded?.delete(cluster.primary)
     walk.request = { ...request, fence: this.ownFence ?? request.fence }
     walk.restartAt(0)
     this.lower()
