@@ -24,7 +24,7 @@ const PATHS = {
 export function overhead({ ratios }) {
   const [inFlight] = Object.keys(Object.values(ratios)[0])
   const cellsOf = ({ cpu, control, ...throughput }) => [
-    `${ratio(cpu.ratio)} ± ${ratio(cpu.error)}`,
+    cpu.error === undefined ? ratio(cpu.ratio) : `${ratio(cpu.ratio)} ± ${ratio(cpu.error)}`,
     count(cpu.ownUs - cpu.baselineUs),
     ratio(throughput.median),
     `${ratio(control.ratio)}${control.isOff ? ', off' : ''}`,
