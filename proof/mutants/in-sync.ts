@@ -4,6 +4,7 @@ import { mutantsOf, type SourceMutant } from './mutant.js'
 const missed = (when: string) => ['src/engines/simulated/in-sync.test.ts', `no write is missed ${when}`] as const
 const UNNOTICED = missed("when the writer's entry has ended unnoticed")
 const WITHOUT_TOKEN = 'src/engines/simulated/commit-wait.test.ts'
+const KNOWN_USER = 'a known user without a token, while others write steadily'
 
 export const IN_SYNC_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/core/commit-wait/wait-list.ts', [
@@ -68,13 +69,16 @@ export const IN_SYNC_MUTANTS: readonly SourceMutant[] = [
       'settles-every-known-user',
       'session.causal.isInDoubt ||',
       'true ||',
-      [WITHOUT_TOKEN, 'reads from a replica, with a secret'],
+      [WITHOUT_TOKEN, `${KNOWN_USER} reads from a replica, with a secret`],
     ],
     [
       'settles-no-in-doubt-commit',
       'session.causal.isInDoubt ||',
       '',
-      [WITHOUT_TOKEN, 'queries the primary after an in-doubt commit, also in a fork, after a merge and by its token'],
+      [
+        WITHOUT_TOKEN,
+        `${KNOWN_USER} queries the primary after an in-doubt commit, also in a fork, after a merge and by its token`,
+      ],
     ],
   ]),
 ]
