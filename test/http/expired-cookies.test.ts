@@ -3,6 +3,7 @@ import { describe, expect, test } from 'vitest'
 import { NotReadyError, notReady } from '../../src/core/routing/degrade.js'
 import { primary } from '../../src/core/routing/primary.js'
 import { replica } from '../../src/core/routing/replica.js'
+import { sticky } from '../../src/core/routing/sticky.js'
 import {
   SimulatedCluster,
   type SimulatedDatabase,
@@ -118,9 +119,11 @@ describe.each([
     }
   })
 
-  test('after a pause, the primary serves a write that the replicas lack, even if the ladder omits it', async () => {
+  test.each([
+    ['omits it', [replica(), notReady()]],
+    ['has only sticky(), whose share is used up', [sticky({ maxShare: 0 }), replica(), notReady()]],
+  ])('after a pause, the primary serves a write that the replicas lack, even if the ladder %s', async (_, ladder) => {
     const { cluster, db, pass, pauseReplicas, browser } = await begin()
-    const ladder = [replica(), notReady()]
     const read = async () => (await browser.send(db, 'GET', session => session.read(['k'], { ladder }))).arrive()
     pauseReplicas()
     await browser.write(db, 'k')

@@ -11,7 +11,7 @@ import type { ReplicaErrors } from '../execution/replica-errors.js'
 import type { LatestFences } from '../latest/latest-fences.js'
 import { type Fence, NO_FENCE } from '../routing/fence.js'
 import type { CacheEntry, Ladder } from '../routing/ladder.js'
-import { primary, usesPrimary } from '../routing/primary.js'
+import { fallsBackToPrimary, primary } from '../routing/primary.js'
 import type { ReadRequest, RequestOrder } from '../routing/walk.js'
 import type { Bookmark } from '../session/bookmark.js'
 import type { ReadNeeds } from '../session/request-needs.js'
@@ -82,7 +82,7 @@ export function requestFor(
 ): ReadRequest {
   const { session, options, needs } = read
   const own = ladderFor(read, context)
-  const addsPrimary = fence.floor === 'blocks' || (fence.floor === 'expired' && !own.some(usesPrimary))
+  const addsPrimary = fence.floor === 'blocks' || (fence.floor === 'expired' && !own.some(fallsBackToPrimary))
   const ladder = addsPrimary ? ladderFor({ ...read, needs: { ...needs, primary: 'last-rung' } }, context) : own
 
   return {

@@ -63,6 +63,11 @@ export function usesPrimary({ fallback, isAnyWay }: Rung): boolean {
   return fallback === true || isAnyWay === true
 }
 
+/** Whether the rung sends any read to the primary that no replica can serve. `sticky()` takes only a share. */
+export function fallsBackToPrimary(rung: Rung): boolean {
+  return usesPrimary(rung) && !rung.pins
+}
+
 export function hasDefaultLimits({ maxInFlight, turnMs }: PrimaryOptions): boolean {
   return maxInFlight === undefined && turnMs === undefined
 }
