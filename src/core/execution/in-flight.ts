@@ -16,8 +16,8 @@ export interface Use<L extends Lease> {
   readonly lease: L
   /** Whether this use is a read that another node can serve as well. */
   readonly movesOn: boolean
-  /** Whether this use is a read that stops waiting for a silent primary, too. */
-  readonly leavesPrimary: boolean
+  /** Set for a read that may leave a silent primary, too. Returns whether a replica can serve it now. */
+  readonly leavesPrimary: (() => boolean) | undefined
   /**
    * The name of the node that replaces this connection's server as the primary. The connection was cut then, and
    * any later answer on it does not count. `undefined`: the connection was not cut for that reason.
@@ -32,7 +32,7 @@ interface Arrival {
   readonly node: Node
   readonly toPrimary: boolean
   /** See {@link Use.leavesPrimary}. */
-  readonly leavesPrimary: boolean
+  readonly leavesPrimary: (() => boolean) | undefined
 }
 
 /**
@@ -44,8 +44,8 @@ interface Arrival {
  *
  * **The rules.**
  *
- * 1. A node cannot be reached: its reads are cut if another node can serve them. On the primary, that holds only for reads
- *    that a replica would have served but for their request's order (`read/request-order.ts`).
+ * 1. A node cannot be reached: its reads are cut if another node can serve them. On the primary, that holds only after a
+ *    failed poll, for reads that a replica would serve but for their request's order (`read/request-order.ts`).
  * 2. Another server becomes the primary: everything is cut that was sent to the old server as the primary. The new
  *    server may be another node, or have the same address. Reads that another node can serve may finish if the old
  *    server still answers.
@@ -97,7 +97,7 @@ export class InFlight<L extends Lease> {
   }
 
   /** Registers a connection that is about to be used. Call it before a statement is sent. */
-  enter(node: Node, lease: L, movesOn: boolean, leavesPrimary = false): Use<L> {
+  enter(node: Node, lease: L, movesOn: boolean, leavesPrimary?: () => boolean): Use<L> {
     const use = { node, lease, movesOn, leavesPrimary, successor: this.#successors.get(lease), index: this.#uses.length }
     this.#uses.push(use)
     return use
@@ -126,7 +126,7 @@ export class InFlight<L extends Lease> {
     acquire: (signal: AbortSignal) => Promise<L>,
     signal?: AbortSignal,
     given?: AbortController,
-    leavesPrimary = false,
+    leavesPrimary?: () => boolean,
   ): Promise<L | undefined> {
     return new Promise((resolve, reject) => {
       signal?.throwIfAborted()
@@ -188,9 +188,12 @@ export class InFlight<L extends Lease> {
       return
     }
 
-    // No other server has taken over, so these reads fail as on any broken connection.
-    for (const { lease } of this.readsOn(lost).filter(use => use.leavesPrimary)) this.#cut(lost, lease)
-    this.#turnAway(({ node, leavesPrimary }) => node === lost && leavesPrimary)
+    // One failed connection attempt does not justify cutting the reads of others.
+    if (lost.unanswered === 0) return
+
+    // No other server has taken over, so these reads move as after any broken connection.
+    for (const { lease } of this.readsOn(lost).filter(use => use.leavesPrimary?.())) this.#cut(lost, lease)
+    this.#turnAway(({ node, leavesPrimary }) => node === lost && leavesPrimary?.() === true)
   }
 
   #endDeposed(): void {

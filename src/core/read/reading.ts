@@ -274,9 +274,11 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     return this.#requestRead.raise(walk, source)
   }
 
-  /** Whether only its request's order can have sent the read to the primary. A stream could not start again. */
-  get #leavesPrimary(): boolean {
-    return this.#requestRead?.ownFence !== undefined && this.#read.options.isStream !== true
+  /** See `Use.leavesPrimary`. A stream could not start again. */
+  #leavesPrimary(): (() => boolean) | undefined {
+    const requestRead = this.#requestRead
+    if (requestRead?.ownFence === undefined || this.#read.options.isStream) return undefined
+    return () => requestRead.hasReplicaForOwnFence(this.#walk!)
   }
 
   #lowerFence(walk: Walk, requestRead: RequestRead): Promise<void> {
@@ -336,7 +338,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
 
     let lease: L | undefined
     try {
-      lease = await inFlight.arrival(node, own => this.#acquire(attempt, node, pool, own), signal, wait, this.#leavesPrimary)
+      lease = await inFlight.arrival(node, own => this.#acquire(attempt, node, pool, own), signal, wait, this.#leavesPrimary())
     } catch (error) {
       if (moved === undefined) throw signal?.aborted ? error : this.#connectFailed(error, node)
     } finally {
@@ -439,7 +441,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
       doubts: session?.causal.doubts ?? 0,
       floor: session && readFloor(node, cluster),
       staleMs: session && cluster.stalenessMs(node, clock.now()),
-      use: isTransaction ? undefined : this.#parts.inFlight.enter(node, lease, true, this.#leavesPrimary),
+      use: isTransaction ? undefined : this.#parts.inFlight.enter(node, lease, true, this.#leavesPrimary()),
     }
   }
 

@@ -4,6 +4,7 @@ import { simulatedWorld } from '../../../test/engines/simulated-world.js'
 import { SimulatedCluster } from '../../engines/simulated/cluster.js'
 import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../engines/simulated/simulated-database.js'
 import type { ReadOptions, SimulatedSession } from '../../engines/simulated/simulated-session.js'
+import { notReady } from '../routing/degrade.js'
 import { fastest } from '../routing/fastest.js'
 import { primary } from '../routing/primary.js'
 import { replica } from '../routing/replica.js'
@@ -182,13 +183,28 @@ describe('no read fails for the rule', () => {
     expect(reads).toMatchObject(Array(8).fill([{ value: '1' }]))
   })
 
+  test.each(['freeze', 'crash'] as const)(
+    'after a %s of the primary, if a balanced address has missed only the raised fence',
+    async fault => {
+      const { cluster, during, pass, pageFromPrimary } = await newWorld({ ...WITHOUT_TIMEOUTS, nodes: BALANCED })
+      const page = await pageFromPrimary()
+      cluster.server('a').readDelayMs = 3_000
+      const reading = page.read(['k'])
+      await pass(200)
+      cluster[fault]('a')
+
+      expect(await during(() => reading)).toMatchObject([{ value: '1' }])
+    },
+  )
+
   test('if the primary is silent for a while, and no replica can take the read back', async () => {
-    const { cluster, during, pass, read, pageFromPrimary } = await newWorld(WITHOUT_TIMEOUTS)
+    const ladder = [replica(), primary(), notReady()]
+    const { cluster, during, pass, read, pageFromPrimary } = await newWorld({ ...WITHOUT_TIMEOUTS, ladder })
     const page = await pageFromPrimary()
     await read(page)
     cluster.freeze('a')
     const reading = page.read(['k'])
-    await pass(100)
+    await pass(10)
     cluster.crash('b')
     await pass(3_000)
 
@@ -209,6 +225,18 @@ describe('no read fails for the rule', () => {
     // The first read has its answer already.
     expect((await during(() => reads)).slice(1)).toMatchObject(Array(7).fill([{ value: '1' }]))
   })
+})
+
+test("one failed connection attempt does not end a request's order", async () => {
+  const { cluster, db, during, pass, pageFromPrimary } = await newWorld(WITHOUT_TIMEOUTS)
+  const page = await pageFromPrimary()
+  cluster.server('a').readDelayMs = 3_000
+  const reading = page.read(['k'])
+  await pass(200)
+
+  db.core.cluster.lose(db.core.cluster.node('a'), { reason: 'ECONNRESET' })
+
+  expect(await during(() => reading)).toMatchObject([{ value: '2' }])
 })
 
 test('a dry run predicts the reads that stay on the primary, and those that return', async () => {

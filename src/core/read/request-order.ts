@@ -28,7 +28,7 @@ import type { Node } from '../node/node.js'
 import { Position } from '../position/position.js'
 import { entriesOf, type Fence, opens, splitPosition } from '../routing/fence.js'
 import { isReadable } from '../routing/pick-replica.js'
-import { usesPrimary } from '../routing/primary.js'
+import { fallsBackToPrimary } from '../routing/primary.js'
 import type { Walk } from '../routing/walk.js'
 import { Bookmark, type Ceiling, neededOn, type Source } from '../session/bookmark.js'
 import type { Session } from '../session/session.js'
@@ -85,7 +85,7 @@ export function requestSourceOf({ node, incarnation }: Source): Source {
 export function isBoundToRequest(read: WantedRead, ladders: Ladders): boolean {
   const { needs, options } = read
   if (needs.guarantee !== 'read-your-writes' || options.scopes !== undefined || options.on === 'replica') return false
-  return ladderFor(read, ladders, true).some(rung => usesPrimary(rung) && !rung.pins)
+  return ladderFor(read, ladders, true).some(fallsBackToPrimary)
 }
 
 /** Begins a read that the ladder routes. `undefined`: it neither binds nor is bound. */
@@ -150,6 +150,16 @@ export class RequestRead {
     return this.ownFence !== undefined && (this.#doubtsPrimary || !this.#context.cluster.writable)
   }
 
+  /** Whether a replica may serve the read after {@link restoreFence}. */
+  hasReplicaForOwnFence({ excluded }: Walk): boolean {
+    const { ownFence } = this
+    if (ownFence === undefined) return false
+
+    return this.#context.cluster.nodes.some(node =>
+      node.balanced ? isReadable(node, undefined) : isReadable(node, excluded) && opens(ownFence, node),
+    )
+  }
+
   /**
    * Starts the read again with its own fence. A broken connection does not prove that the primary is down, so the monitor
    * checks that first. If the primary answers, the fence is raised again, and the primary gets another attempt. Otherwise it
@@ -161,7 +171,8 @@ export class RequestRead {
     await this.#checkPrimary(request.signal)
 
     this.#doubtsPrimary = false
-    if (cluster.primary !== undefined) walk.excluded?.delete(cluster.primary)
+    // A balanced address may have missed only the raised fence.
+    for (const node of cluster.nodes) if (node === cluster.primary || node.balanced) walk.excluded?.delete(node)
     walk.request = { ...request, fence: this.ownFence ?? request.fence }
     walk.restartAt(0)
     this.lower()
