@@ -21,6 +21,7 @@ export class ClientRetry<T extends SqlTypes> {
   readonly #statement: ClientStatement<T>
   readonly #retry: FailoverRetry
   readonly #isHarmless: boolean | Promise<boolean>
+  readonly #sentAt: number
 
   /** Create it before the statement is sent: it notes which primary there is, and what the catalog says. */
   constructor(statements: SqlStatements<T>, statement: ClientStatement<T>) {
@@ -28,6 +29,7 @@ export class ClientRetry<T extends SqlTypes> {
     this.#statements = statements
     this.#statement = statement
     this.#retry = new FailoverRetry(statements.executor.failover)
+    this.#sentAt = statements.executor.clock.now()
     // A stream may have delivered rows.
     this.#isHarmless = classified.statement.kind === 'begin' || (!isStream(input) && statements.isPlainRead(classified))
   }
@@ -42,10 +44,16 @@ export class ClientRetry<T extends SqlTypes> {
   async afterError(error: unknown, signal: AbortSignal): Promise<boolean> {
     const { classified, input } = this.#statement
     if (!isStream(input) && this.#statements.isRefusal(error, classified, input)) return this.#retry.afterRefusal(signal)
-    if (!(await this.#isHarmless)) return false
+    if (!(await this.#isHarmless) && !(await this.#hasProvedHarmless())) return false
 
     const isReplaced = error instanceof OutcomeUnknownError
     return isReplaced ? this.#retry.waitForPrimary('read', signal) : this.#retry.afterError(error, signal)
+  }
+
+  /** On a busy server, the catalog may have answered too late for the first verdict. */
+  #hasProvedHarmless(): boolean | Promise<boolean> {
+    const { classified, input } = this.#statement
+    return !isStream(input) && this.#statements.isPlainRead(classified, this.#sentAt)
   }
 }
 

@@ -156,8 +156,11 @@ export abstract class SqlStatements<T extends SqlTypes> {
     if (reason === 'not-understood') logLongRead(this.executor)
   }
 
-  /** Whether the statement is a read that reaches no code which could write, so that it may run twice. Never rejects. */
-  abstract isPlainRead(classified: T['classified']): boolean | Promise<boolean>
+  /**
+   * Whether the statement is a read that reaches no code which could write, so that it may run twice. Never rejects.
+   * `sentAt`: the time on the executor's clock, if it has been sent already.
+   */
+  abstract isPlainRead(classified: T['classified'], sentAt?: number): boolean | Promise<boolean>
 
   /** Whether the error proves that no part of the statement has run: see `Sent.isRefused`. */
   abstract isRefusal(error: unknown, classified: T['classified'], input: Input<T>): boolean

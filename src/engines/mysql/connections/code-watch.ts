@@ -65,11 +65,12 @@ export class CodeWatch {
     this.#context = context
   }
 
-  reachesCode(statement: Statement): ReachesCode {
+  /** `sentAt`: for a statement that was sent earlier. A list that has come since then decides, even if it was late. */
+  reachesCode(statement: Statement, sentAt?: number): ReachesCode {
     const { kind, words, callsCode } = statement
     if (callsCode || words === undefined) return true
     if (kind === 'begin' || kind === 'end') return false
-    const now = this.#context.clock.now()
+    const now = sentAt ?? this.#context.clock.now()
     if (now >= this.#dueAt && this.#reading === undefined) inBackground(() => this.#begin())
     if (now < this.#freshUntil) return this.#isListed(statement)
     if (this.#reading === undefined || this.#isLate || (this.#hasListed && this.#isListed(statement))) return true

@@ -130,9 +130,9 @@ export class Statements extends SqlStatements<MysqlTypes> {
         )
   }
 
-  isPlainRead({ statement, onlyReads }: Classified): boolean | Promise<boolean> {
+  isPlainRead({ statement, onlyReads }: Classified, sentAt?: number): boolean | Promise<boolean> {
     if (statement.kind !== 'read' || onlyReads !== true) return false
-    const reachesCode = this.#code.reachesCode(statement)
+    const reachesCode = this.#code.reachesCode(statement, sentAt)
     return typeof reachesCode === 'boolean' ? !reachesCode : reachesCode.then(reaches => !reaches)
   }
 
