@@ -173,7 +173,8 @@ describeRule('with failoverWaitMs, only a write or transaction in flight fails',
 
     // PgBouncer holds the first client that finds its server down, and turns the others away.
     const probe = new pg.Pool({ connectionString: servers.url('primary'), query_timeout: 500 }).on('error', () => {})
-    await probe.query('SELECT')
+    const loggedIn = await probe.connect()
+    loggedIn.release()
     await cluster.stop('primary')
     const isTurnedAway = async () => (await outcomeOf(probe.query('SELECT'))).includes('server login has been failing')
     await until(isTurnedAway, 'PgBouncer turns clients away').finally(() => probe.end())

@@ -13,6 +13,8 @@ const LAG_MS = 1_000
 const WRITE_EVERY_MS = 100
 const BOUND_MS = 10_000
 const PAGES = 8
+/** A pause of this process can end commit wait's read lease. The replica serves again after about this time. */
+const NEW_LEASE_MS = 4_000
 
 const CLIENTS = ['visitor', 'signed-in browser', 'API key'] as const
 type Client = (typeof CLIENTS)[number]
@@ -79,7 +81,7 @@ async function expectOffload(cell: Cell, client: Client): Promise<void> {
   if (client === 'signed-in browser') await cell.write(`INSERT INTO notes VALUES (${newId()})`, nextRequest())
 
   for (let attempt = 0; attempt < 60 && !(await isOnReplica(cell, nextRequest)); attempt++) await sleep(500)
-  expect(await replicaShare(cell, nextRequest), client).toBeGreaterThanOrEqual(0.75)
+  expect(await replicaShare(cell, nextRequest, NEW_LEASE_MS), client).toBeGreaterThanOrEqual(0.75)
 }
 
 /** The replica is paused, because on a busy machine it could catch up during one slow request. */
@@ -96,9 +98,13 @@ async function expectNoOffload(cell: Cell, clients: readonly Client[], { cluster
   }
 }
 
-async function replicaShare(cell: Cell, nextRequest: NextRequest): Promise<number> {
+/** A page on the primary always counts. The pause after it keeps one incident from counting for all remaining pages. */
+async function replicaShare(cell: Cell, nextRequest: NextRequest, pauseAfterMissMs = 0): Promise<number> {
   let onReplica = 0
-  for (let page = 0; page < PAGES; page++) if (await isOnReplica(cell, nextRequest)) onReplica++
+  for (let page = 0; page < PAGES; page++) {
+    if (await isOnReplica(cell, nextRequest)) onReplica++
+    else await sleep(pauseAfterMissMs)
+  }
   return onReplica / PAGES
 }
 

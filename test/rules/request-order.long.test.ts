@@ -147,6 +147,7 @@ describeRule('a request never goes back in time', SERVERS, servers => {
         await servers.cluster.pause('replica-2')
         const id = await insertByOther()
         await servers.cluster.caughtUp('replica-1')
+        if (servers.kind === 'PostgreSQL') await untilAllAvoidLastReplica(table)
         return rowOf(id)
       })
 
@@ -177,6 +178,15 @@ describeRule('a request never goes back in time', SERVERS, servers => {
     }, failsWithPrimary)
   })
 })
+
+/**
+ * The proxy orders the reads of a request for only ten seconds. So its cell must not wait, with an open request, for an
+ * application that prefers the paused replica until that exceeds the default `maxLagMs`.
+ */
+function untilAllAvoidLastReplica({ applications }: Table): Promise<void> {
+  const isTooOld = ({ db }: Cell['application']) => (db.status().at(-1)!.stalenessMs ?? 0) > 11_000
+  return until(() => applications.every(isTooOld), 'the paused replica is too old for all applications', 60_000)
+}
 
 /** The replica keeps the log that the primary has now, and receives no more. */
 async function stopAfterReceiving({ cluster, engine }: Servers, replica: string): Promise<void> {
