@@ -38,12 +38,12 @@ export const COMMIT_WAIT_MUTANTS: readonly Mutant[] = [
   mutant('skips-commits-of-transactions', 'only single writes are held, and no COMMIT', {
     file: TRANSACTION,
     find: WAITS,
-    replace: `${WAITS} && verdict.isUndone`,
+    replace: `${WAITS} && effect.isUndone`,
   }),
   mutant('skips-rollbacks', 'a ROLLBACK is not held, although the transaction has met the rows of others', {
     file: TRANSACTION,
     find: WAITS,
-    replace: `${WAITS} && !verdict.isUndone`,
+    replace: `${WAITS} && !effect.isUndone`,
   }),
   mutant('skips-errors', 'the error of a single write is not held, although the write may be committed', {
     file: 'src/core/write/writes.js',
