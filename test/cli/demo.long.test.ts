@@ -106,7 +106,8 @@ describe('the page', () => {
   })
 
   test('with commit wait a follower sees the photo at once: from the primary with much lag, and from a replica without', async () => {
-    await settings({ policy: 'commit wait', reset: '1' })
+    onTestFinished(async () => void (await settings({ lagMs: String(LAG_MS) })))
+    await settings({ policy: 'commit wait', lagMs: '60000', reset: '1' })
     const [author, follower] = [new Browser(url, NO_SIGNAL), new Browser(url, NO_SIGNAL)]
     let posts = 0
     const postAndLook = async () => {
@@ -121,7 +122,6 @@ describe('the page', () => {
     expect((await scoreOf('commit wait')).writeP50Ms).toBeGreaterThan(0)
 
     await settings({ lagMs: '0' })
-    onTestFinished(async () => void (await settings({ lagMs: String(LAG_MS) })))
     await until(async () => (await postAndLook()) !== 'db-1', 'a replica serves', POLL.timeout)
     expect(await scoreOf('commit wait')).toMatchObject({ writes: posts, violations: 0 })
   })

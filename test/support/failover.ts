@@ -6,10 +6,10 @@ import type { Events } from '../../src/index.js'
 /** Far beyond every budget and time-out in play: whoever has not settled by then hangs. Says nothing about speed. */
 const HANGS_MS = 15_000
 
-export async function settled<T>(work: Promise<T>, what: string): Promise<T> {
+export async function settled<T>(work: Promise<T>, what: string, limitMs = HANGS_MS): Promise<T> {
   let timer: NodeJS.Timeout | undefined
   const hangs = new Promise<never>((_, reject) => {
-    timer = setTimeout(() => reject(new HangError(what)), HANGS_MS)
+    timer = setTimeout(() => reject(new HangError(what)), limitMs)
   })
   try {
     return await Promise.race([work, hangs])

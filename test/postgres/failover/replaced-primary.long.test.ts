@@ -73,8 +73,10 @@ test('a frozen primary is replaced: reads move on, everything else says that its
     'a COMMIT': committing!.query('COMMIT'),
     'a cursor': cursor.read(1),
   }
-  const answers = Object.entries(reads).map(async ([name, read]) => [name, (await settled(read, name)).rows])
-  const errors = Object.entries(others).map(async ([name, work]) => [name, await settled(failure(work), name)])
+  // A read may wait for a poll in flight and then for its own, and a pause of this process repeats a poll.
+  const hangsMs = 60_000
+  const answers = Object.entries(reads).map(async ([name, read]) => [name, (await settled(read, name, hangsMs)).rows])
+  const errors = Object.entries(others).map(async ([name, work]) => [name, await settled(failure(work), name, hangsMs)])
   await cluster.promote('replica-1')
   // If replica-2 showed the new timeline first, Tidemark would leave the old primary before it knows a successor.
   await until(() => db.status().some(({ node, role }) => node === 'replica-1' && role === 'primary'), 'the promotion is seen')
