@@ -15,7 +15,7 @@ const replicasOnly: Ladder = [replica(), wait({ budgetMs: 20 }), notReady({ retr
 /** Waits for a replica without a limit, so the caller must set a deadline. */
 const endless: Ladder = [replica(), wait({ budgetMs: 3_600_000 })]
 
-export async function run(config: TidemarkConfig): Promise<string[]> {
+export async function run(config: TidemarkConfig, deadlineMs = 50): Promise<string[]> {
   const report: string[] = []
   const onRead = (message: unknown) => {
     const { rung, guarantee } = message as Events['tidemark:read']
@@ -38,10 +38,10 @@ export async function run(config: TidemarkConfig): Promise<string[]> {
     }
     try {
       // You can also pass the request's own signal. Then the read ends when the client disconnects.
-      await session.query(count, [], { ladder: endless, signal: AbortSignal.timeout(50) })
+      await session.query(count, [], { ladder: endless, signal: AbortSignal.timeout(deadlineMs) })
     } catch (error) {
       if (!(error instanceof DOMException && error.name === 'TimeoutError')) throw error
-      report.push('given up after 50 ms')
+      report.push(`given up after ${deadlineMs} ms`)
     }
     return report
   } finally {

@@ -84,10 +84,11 @@ describe('the page', () => {
   })
 
   test('an author misses the own photo with any replica; a follower does not know', async () => {
-    await settings({ policy: 'any replica', reset: '1' })
+    await settings({ policy: 'any replica', lagMs: '60000', reset: '1' })
     const author = new Browser(url, NO_SIGNAL)
     expect(await author.post('/photos', { caption: 'First light' })).toMatch(/Your photo is missing!.*db-[23]/)
     expect(await new Browser(url, NO_SIGNAL).get('/feed')).not.toContain('is missing')
+    await settings({ lagMs: String(LAG_MS) })
     await expect.poll(() => author.get('/me'), POLL).toMatch(/Your photo is here/)
     const { writes, violations, followerReadsByNode } = await scoreOf('any replica')
     expect(writes).toBe(1)
@@ -96,10 +97,11 @@ describe('the page', () => {
   })
 
   test('with Tidemark the photo is there at once, from the primary, and later from a replica', async () => {
-    await settings({ policy: 'tidemark', reset: '1' })
+    await settings({ policy: 'tidemark', lagMs: '60000', reset: '1' })
     const author = new Browser(url, NO_SIGNAL)
     expect(await author.post('/photos', { caption: 'Second light' })).toMatch(/Your photo is here.*<b>db-1<\/b>/)
     expect(await new Browser(url, NO_SIGNAL).get('/feed')).toMatch(/served by <b>db-[23]<\/b>/)
+    await settings({ lagMs: String(LAG_MS) })
     await expect.poll(() => author.get('/me'), POLL).toMatch(/Your photo is here.*<b>db-[23]<\/b>/)
     const { ownReads, violations, readsByNode } = await scoreOf('tidemark')
     expect([violations, ownReads > 1, readsByNode['db-1']! > 0]).toEqual([0, true, true])

@@ -104,7 +104,7 @@ test('fork-merge: a session sees the writes of its merged forks', async () => {
 })
 
 test('read-policy: replicas that catch up serve every ladder', async () => {
-  const report = await readPolicy.run({ ...config, replicas: [config.replicas![0]!] })
+  const report = await readPolicy.run({ ...config, replicas: [config.replicas![0]!] }, 60_000)
   for (const line of report) expect(line).toMatch(/^served by (replica|wait): read-your-writes$/)
   expect(report).toHaveLength(4)
 })

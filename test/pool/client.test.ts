@@ -274,7 +274,7 @@ describe('read-only transactions', () => {
   })
 
   test('are fenced: with a lagging replica they see what the session has written', async () => {
-    await Promise.all(setup.cluster.replicas.map(name => setup.cluster.lag(name, 1_000)))
+    await Promise.all(setup.cluster.replicas.map(name => setup.cluster.lag(name, 3_600_000)))
     try {
       const session = db.session()
       await session.query("insert into notes (text) values ('fenced')")

@@ -124,10 +124,11 @@ describe('what replicas have shown', () => {
 
 describe('what a client commits belongs to the session', () => {
   beforeAll(async () => {
-    await Promise.all(setup.cluster.replicas.map(name => setup.cluster.lag(name, 300)))
+    await setup.cluster.caughtUp()
+    await Promise.all(setup.cluster.replicas.map(name => setup.cluster.pause(name)))
   })
   afterAll(async () => {
-    await Promise.all(setup.cluster.replicas.map(name => setup.cluster.lag(name, 0)))
+    await Promise.all(setup.cluster.replicas.map(name => setup.cluster.resume(name)))
     await setup.cluster.caughtUp()
   })
 
@@ -179,7 +180,7 @@ describe('what a client commits belongs to the session', () => {
         }
       })
       expect(session.history.writes.isZero).toBe(false)
-      // The control: the lagging replicas do not have it yet.
+      // The control: the paused replicas do not have it yet.
       const { rowCount } = await setup.plain['replica-1']!.query('select from notes where text = $1', [text])
       expect(rowCount).toBe(0)
     })

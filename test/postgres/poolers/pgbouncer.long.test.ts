@@ -20,7 +20,7 @@ import { grantsFor } from '../../../src/engines/postgres/server/grants.js'
 import { tokenExchange } from '../../../src/http/index.js'
 import type { Events } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openWaiting, until } from '../../support/database.js'
+import { openWaiting, portOf, until } from '../../support/database.js'
 import { failure } from '../../support/failover.js'
 import { type PgBouncer, pgBouncerMissing, type Settings, startPgBouncer } from '../../support/pgbouncer.js'
 import { tlsMissing, tlsOnly } from '../../support/tls-only.js'
@@ -125,28 +125,40 @@ describe.skipIf(pgBouncerMissing !== undefined)(name, () => {
   test('authors see every write on the very next read, however they write and read', async () => {
     // Thirty authors share three sessions of each pooler with the monitor.
     await open({ pollTimeoutMs: 60_000, connectTimeoutMs: 60_000 })
-    await Promise.all(cluster.replicas.map(name => cluster.lag(name, 100)))
     const served = new Set<string>()
-    let missedWithout = 0
-    const author = async (write: string, read: string, guarantee: 'read-your-writes' | 'monotonic-reads') => {
+    const authorOf = (write: string, read: string, guarantee: 'read-your-writes' | 'monotonic-reads') => {
       const session = db.session(undefined, { guarantee })
       const name = `${write}, ${read}, ${guarantee}`
-      for (let n = 1; n <= 10; n++) {
-        await WRITES[write]!(session, name, n)
-        expect([name, await READS[read]!(session, name)]).toEqual([name, n])
-        if ((await latest(db.eventual, name)) < n) missedWithout++
-      }
-      await until(async () => {
-        expect([name, await READS[read]!(session, name)]).toEqual([name, 10])
+      const expectToRead = async (n: number) => expect([name, await READS[read]!(session, name)]).toEqual([name, n])
+      const writeAndRead = (n: number) => WRITES[write]!(session, name, n).then(() => expectToRead(n))
+      return { session, name, expectToRead, writeAndRead }
+    }
+    const pairs = Object.keys(WRITES).flatMap(write => Object.keys(READS).map(read => [write, read] as const))
+    const authors = pairs.flatMap(pair => [authorOf(...pair, 'read-your-writes'), authorOf(...pair, 'monotonic-reads')])
+
+    // On a busy machine, a short lag is over before a read has had its turn. So the first round meets paused replicas.
+    await Promise.all(cluster.replicas.map(name => cluster.pause(name)))
+    try {
+      await Promise.all(authors.map(({ writeAndRead }) => writeAndRead(1)))
+      const withoutSession = await Promise.all(authors.map(({ name }) => latest(db.eventual, name)))
+      expect(withoutSession).toContain(0)
+    } finally {
+      await Promise.all(cluster.replicas.map(name => cluster.resume(name)))
+    }
+
+    await Promise.all(cluster.replicas.map(name => cluster.lag(name, 100)))
+    const goOn = async ({ session, name, expectToRead, writeAndRead }: (typeof authors)[number]) => {
+      for (let n = 2; n <= 10; n++) await writeAndRead(n)
+
+      const isOnReplica = async () => {
+        await expectToRead(10)
         const { node } = session.lastOutcome!
         if (node !== 'primary') served.add(node)
         return node !== 'primary'
-      }, `a replica serves: ${name}`)
+      }
+      await until(isOnReplica, `a replica serves: ${name}`, 60_000)
     }
-    const pairs = Object.keys(WRITES).flatMap(write => Object.keys(READS).map(read => [write, read] as const))
-    const authors = pairs.flatMap(pair => [author(...pair, 'read-your-writes'), author(...pair, 'monotonic-reads')])
-    await Promise.all(authors)
-    expect(missedWithout).toBeGreaterThan(0)
+    await Promise.all(authors.map(goOn))
     expect([...served].sort()).toEqual(cluster.replicas)
     expect(db.status().map(({ usable }) => usable)).toEqual([true, true, true])
   })
@@ -387,8 +399,12 @@ describe.skipIf(pgBouncerMissing !== undefined)(name, () => {
       return session.lastOutcome!.node
     }
     await until(async () => (await server()) === 'replica-1', 'replica-1 serves')
-    const running = "SELECT FROM pg_stat_activity WHERE state = 'active' AND query LIKE '%pg_sleep(0.5)'"
-    const underWay = Promise.all([1, 2, 3, 4].map(() => db.session().query('/* tidemark: replica */ SELECT pg_sleep(0.5)')))
+    // On replica-1, a read lasts until the server is killed.
+    const seconds = `CASE inet_server_port() WHEN ${portOf(cluster.url('replica-1'))} THEN 3600 ELSE 0.5 END`
+    const running = "SELECT FROM pg_stat_activity WHERE wait_event = 'PgSleep'"
+    const underWay = Promise.all(
+      [1, 2, 3, 4].map(() => db.session().query(`/* tidemark: replica */ SELECT pg_sleep(${seconds})`)),
+    )
     await until(async () => (await cluster.query('replica-1', running)).length > 0, 'a read is under way there')
     await cluster.kill('replica-1')
     await underWay

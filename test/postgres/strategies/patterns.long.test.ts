@@ -315,20 +315,21 @@ describe('appliedOn', () => {
     await using({ nodes: nodes(), writePolicy: appliedOn(where, { timeoutMs: 10_000 }) }, async db => {
       try {
         await Promise.all([cluster.lag('replica-1', 200), cluster.lag('replica-2', 400)])
-        const missing: boolean[] = []
         for (let i = 0; i < 4; i++) {
-          const [held, inTransaction, control] = [newAuthor(), newAuthor(), newAuthor()]
+          const [held, inTransaction] = [newAuthor(), newAuthor()]
           const session = db.session()
           await session.query(SAVE, [held, 1])
           expect(places[where]!(await whoHas(held))).toBe(true)
           expect(session.lastWrite).toMatchObject({ policy: `appliedOn(${where})`, acknowledged: true })
           await session.transaction(tx => tx.query(SAVE, [inTransaction, 1]))
           expect(places[where]!(await whoHas(inTransaction))).toBe(true)
-          await session.query(SAVE, [control, 1], { writePolicy: COMMITTED })
-          missing.push(!places[where]!(await whoHas(control)))
         }
         // Control: what is only committed is not there yet.
-        expect(missing).toContain(true)
+        await paused(cluster.replicas, async () => {
+          const control = newAuthor()
+          await db.session().query(SAVE, [control, 1], { writePolicy: COMMITTED })
+          expect(places[where]!(await whoHas(control))).toBe(false)
+        })
       } finally {
         await Promise.all(cluster.replicas.map(name => cluster.lag(name, 0)))
         await cluster.caughtUp()

@@ -163,19 +163,20 @@ describe('quorums of the server', () => {
         await cluster.lag('replica-2', 200)
         await using({ writePolicy: quorum(1, SERVER_ONLY) }, db =>
           using({}, async plain => {
-            const missing: number[] = []
             for (let i = 0; i < 4; i++) {
-              const [author, control] = [newAuthor(), newAuthor()]
+              const author = newAuthor()
               await writes[way]!(db.session(), author)
               expect(await onNode('replica-2', author)).toBe(1)
-              await writes[way]!(plain.session(), control)
-              missing.push(1 - (await onNode('replica-2', control)))
             }
             // Control: a plain commit waits for the standby to have it on disk, not to show it.
-            expect(missing).toContain(1)
+            await cluster.pause('replica-2')
+            const control = newAuthor()
+            await writes[way]!(plain.session(), control)
+            expect(await onNode('replica-2', control)).toBe(0)
           }),
         )
       } finally {
+        await cluster.resume('replica-2')
         await cluster.lag('replica-2', 0)
       }
     })
