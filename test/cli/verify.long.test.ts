@@ -94,8 +94,10 @@ describe('on a cluster of its own', () => {
     expect(readsOf('latest, waiting').fallbacks).toBeLessThan(readsOf('latest, waiting').reads)
     // There was something to prevent. On which paths depends on when their users had their turns.
     expect(report.paths.some(({ atRisk }) => atRisk > 0)).toBe(true)
-    // The opt-in to less is marked, and only there. A read that tells of a write that the failover lost claims less, too.
-    expect(report.paths.filter(({ degraded, told }) => degraded > told).map(({ path }) => path)).toEqual(['rung stale'])
+    // Only the opt-in to less may claim less, apart from a read that reports a lost write. It does so only if both replicas
+    // lag during one of its turns. A stale read that it did not mark would count as a violation.
+    const claimingLess = report.paths.filter(({ path, degraded, told }) => path !== 'rung stale' && degraded > told)
+    expect(claimingLess).toEqual([])
   })
 
   test('--regions: travellers miss nothing, and readers who stay at home are served there', LONG, async () => {
