@@ -52,7 +52,7 @@ Options:
       --json       Print one JSON object
   -h, --help       Show this
 
-docs/performance.md explains each number, and says how long each benchmark takes.
+bench/README.md explains each number, and says how long each benchmark takes.
 Exit codes: 0 measured, 1 failed, 2 the command line was not understood.`
 
 function refuse(message) {

@@ -1,4 +1,4 @@
-// Writes the tables of docs/performance.md and the README, and draws their pictures, from the results in docs/data.
+// Writes the tables of bench/README.md and the README, and draws their pictures, from the results in docs/data.
 // `node bench/page.mjs`. It prints the tables, too. To measure the results again first:
 //
 //   npm run --silent bench -- relief --rate 120 --json > docs/data/relief.json
@@ -23,9 +23,9 @@ import { headline, tables as reliefTables } from './relief/tables.mjs'
 
 process.chdir(fileURLToPath(new URL('../docs', import.meta.url)))
 
-const OUTAGE_IMAGE = '![The time of a write in each second, while a replica dies and later lags](pictures/outage.svg)'
+const OUTAGE_IMAGE = '![The time of a write in each second, while a replica dies and later lags](../docs/pictures/outage.svg)'
 
-/** Each name is that of a file in docs/data, and of a block in docs/performance.md. */
+/** Each name is that of a file in docs/data, and of a block in bench/README.md. */
 const TABLES = {
   relief: result => reliefTables(withLag(result)),
   primary,
@@ -71,7 +71,7 @@ function fill(page, name, text) {
 
 for (const [name, format] of Object.entries(TABLES)) {
   const result = resultOf(name)
-  fill('performance.md', name, `${format(result)}\n\n${where(result, `${name}.json`)}`)
+  fill('../bench/README.md', name, `${format(result)}\n\n${where(result, `${name}.json`)}`)
 }
 fill('../README.md', 'relief', headlineWithMethod(withLag(resultOf('relief'))))
 fill('../README.md', 'cost', cost(resultOf('overhead')))

@@ -1,10 +1,10 @@
-// The measured parts of docs/performance.md and of the README, as Markdown.
+// The measured parts of bench/README.md and of the README, as Markdown.
 import { count, milliseconds, percent, ratio, table, withRange } from '../markdown.mjs'
 
 /** The line under a table. */
 export function where({ machine: { cpu, cores, node, postgres, mysql } }, file) {
   const server = mysql === undefined ? `PostgreSQL ${postgres}` : `MySQL ${mysql}`
-  return `${cpu}, ${cores} cores, Node ${node.replace(/^v|\..*/g, '')}, ${server}. [All results](data/${file}).`
+  return `${cpu}, ${cores} cores, Node ${node.replace(/^v|\..*/g, '')}, ${server}. [All results](../docs/data/${file}).`
 }
 
 const PATHS = {
