@@ -68,6 +68,8 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   readonly executor: Executor<L, N>
   readonly writePolicy: WritePolicy | undefined
   readonly clock: Clock
+  /** @internal */
+  readonly log: OperatorLog
   readonly #codec: TokenCodec
   readonly #missSecret: (() => void) | undefined
   readonly #ignoredTokens = new IgnoredTokens(message => this.warn(message))
@@ -75,7 +77,6 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   readonly #engine: Engine<S, N>
   readonly #authority: AuthorityFollower | undefined
   readonly #ladder: Ladder
-  readonly #log: OperatorLog
   readonly #warnOfRequest: (message: string) => void
   readonly #monitor: Monitor
   readonly #notices: Notices
@@ -105,14 +106,14 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     this.#usesReplicas = config.useReplicas !== false
     this.writePolicy = writePolicy
     this.clock = clock
-    this.#log = new OperatorLog(config.name, loggerOf(config))
+    this.log = new OperatorLog(config.name, loggerOf(config), clock)
     const { secret, missSecret } = secretOf(config, message => this.warn(message))
     this.#codec = codec ?? new TokenCodec({ secret, clock })
     this.#missSecret = missSecret
     this.cluster = new Cluster(specs, { region: config.region, name: config.name })
     this.cluster.lagLimits = lagLimitsOf(ladder)
-    this.#warnOfRequest = recurringWarnings(this.cluster.name, this.#log, clock)
-    this.#notices = new Notices(this.cluster, clock, this.#log, isRemoteRegion)
+    this.#warnOfRequest = recurringWarnings(this.cluster.name, this.log, clock)
+    this.#notices = new Notices(this.cluster, clock, this.log, isRemoteRegion)
     this.#samples = new PrimarySamples(this.cluster, clock)
     this.#stats = new StatsCollector(this.cluster.name)
     this.#waitingRoom = new WaitingRoom(this.cluster, clock, { maxWaiting: config.maxWaiting ?? DATABASE_DEFAULTS.maxWaiting })
@@ -164,14 +165,14 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     const primaryOnly = withoutReplicas(this.#ladder)
     const ladder = () => (this.#usesReplicas ? this.#ladder : primaryOnly)
     router.writeQuorum = () => this.acknowledgedBy
-    router.overload.warn = message => this.#log.warn(message)
+    router.overload.warn = message => this.log.warn(message)
     cluster.onLongWait = waitedMs => this.#warnOfRequest(describeLongWait(waitedMs, this.executor.commitWait))
     const readHistory = async (node: Node, timelineId: number) => {
       // The node may have been removed while another one was asked.
       const target = this.#byNode.get(node)
       return target && this.#engine.history?.(target, timelineId, HISTORY_TIMEOUT_MS)
     }
-    const parts = { cluster, clock, ladder, log: this.#log, monitor: this.#monitor, waitingRoom: this.#waitingRoom }
+    const parts = { cluster, clock, ladder, log: this.log, monitor: this.#monitor, waitingRoom: this.#waitingRoom }
     return new Executor({
       engine: this.#engine,
       cluster,
@@ -198,6 +199,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
       onLostWrite: (session, position) => this.#notices.lostWrites.add(session, position),
       floodPerSecond: this.#config.floodPerSecond ?? DATABASE_DEFAULTS.floodPerSecond,
       warn: message => this.warn(message),
+      log: this.log,
       watched: () => this.#watch.begin(),
       get regions() {
         return connected()
@@ -335,11 +337,11 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   useStore(store: TokenStore, row: MarkRow | undefined): void {
     const { clock, cluster } = this
     const { storeTimeoutMs = DATABASE_DEFAULTS.storeTimeoutMs } = this.#config
-    const log = { warn: this.#warnOfRequest, info: (message: string) => this.#log.info(message) }
+    const log = { warn: this.#warnOfRequest, info: (message: string) => this.log.info(message) }
     const latestPosition = () => this.executor.latestPosition()
     const mark = row !== undefined && needsMark(store) ? { row, clock, cluster, log, latestPosition } : undefined
 
-    const stored = new StoredPositions(store, clock, storeTimeoutMs, { db: cluster.name, log: this.#log, mark })
+    const stored = new StoredPositions(store, clock, storeTimeoutMs, { db: cluster.name, log: this.log, mark })
     this.#stored = stored
     // While a replica cannot be asked, no position is out of date. The store may still do its other work.
     const applied = () => (this.isIdle ? undefined : (appliedByAll(this.cluster) ?? Position.zero))
@@ -443,7 +445,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
 
   /** Writes a line to the operator's log. */
   warn(message: string, cause?: unknown): void {
-    this.#log.warn(message, cause)
+    this.log.warn(message, cause)
   }
 
   async #shutDown(): Promise<void> {

@@ -5,6 +5,7 @@ import type { Callers } from '../commit-wait/callers.js'
 import { CommitWait } from '../commit-wait/commit-wait.js'
 import { FrequentCommits } from '../commit-wait/frequent-commits.js'
 import type { RerouteReason } from '../events/events.js'
+import type { OperatorLog } from '../events/operator-log.js'
 import type { Served } from '../events/outcome.js'
 import type { EngineNode, Lease } from '../execution/engine.js'
 import { type ExecutionContext, type NodeLease, needsOf, type ReadScope, type Scope } from '../execution/execution-context.js'
@@ -148,6 +149,11 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
   /** See `Engine.rerouteReasonOf`. */
   rerouteReasonOf(error: unknown, onReplica: boolean): RerouteReason | undefined {
     return this.context.engine.rerouteReasonOf(error, onReplica)
+  }
+
+  /** @internal */
+  get log(): OperatorLog {
+    return this.context.log
   }
 
   /** Writes a line to the operator's log. */

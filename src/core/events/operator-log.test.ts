@@ -1,5 +1,6 @@
 import { fastify } from 'fastify'
 import { afterEach, expect, test, vi } from 'vitest'
+import { recordedLog } from '../../../test/core/recorded-log.js'
 import { type Logger, OperatorLog } from './operator-log.js'
 
 afterEach(() => vi.restoreAllMocks())
@@ -49,4 +50,37 @@ test('when a logger throws or rejects, problems become warnings of Node', async 
   // An unhandled rejection would fail this run.
   await new Promise(resolve => setImmediate(resolve))
   expect(emitWarning.mock.calls).toEqual(Array(3).fill(['trouble', 'TidemarkWarning']))
+})
+
+test('once logs the first line of each key, and builds no other', () => {
+  const lines: string[] = []
+  const log = recordedLog(lines)
+  const logged = [log.once('a', 'first'), log.once('a', () => expect.unreachable()), log.once('b', () => 'second')]
+  expect(logged).toEqual([true, false, true])
+  expect(lines).toEqual(['first', 'second'])
+})
+
+test('a flood of one kind is bounded, and silences no other kind', () => {
+  const lines: string[] = []
+  const log = recordedLog(lines)
+  for (let id = 0; id < 2_000; id++) log.once({ kind: 'route', subject: `${id % 1_000}` }, 'route')
+  log.once({ kind: 'table', subject: '0' }, 'table')
+  log.once('constant', 'constant')
+
+  expect(lines).toEqual([...Array(100).fill('route'), 'table', 'constant'])
+  expect(log.count('route')).toBe(100)
+})
+
+test('every logs a key again after its period, and a full kind then has room again', () => {
+  let now = 0
+  const log = recordedLog([], { now: () => now })
+  const loggedAt = (time: number, ...subjects: string[]) => {
+    now = time
+    return subjects.filter(subject => log.every(100, { kind: 'route', subject, max: 2 }, subject))
+  }
+
+  expect(loggedAt(0, 'a', 'a')).toEqual(['a'])
+  expect(loggedAt(99, 'a', 'b', 'c')).toEqual(['b'])
+  expect(loggedAt(100, 'b', 'a', 'c')).toEqual(['a'])
+  expect(loggedAt(199, 'a', 'c')).toEqual(['c'])
 })

@@ -1,4 +1,5 @@
-/** Writes lines for an operator to the application's logger. */
+/** Writes lines for an operator to the application's logger, and limits how often a recurring problem is logged. */
+import { type Clock, systemClock } from '../support/clock.js'
 import { DEFAULT_NAME, publish } from './events.js'
 
 /** A logger such as `console` or pino. Each call has a single string argument. */
@@ -9,16 +10,31 @@ export interface Logger {
   warn(message: string): void
 }
 
+/**
+ * Says which warnings count as the same. A string, like a `kind`, must be a constant. Whatever varies, such as a route or a
+ * table, is the `subject`. Each kind has room for `max` subjects (default 100), so a flood of one kind silences no other.
+ */
+export type LogKey = string | { readonly kind: string; readonly subject: string; readonly max?: number }
+
+/** A function is called only if the line is logged. */
+type Message = string | (() => string)
+
+const MAX_SUBJECTS = 100
+
 export class OperatorLog {
   readonly #db: string
   readonly #prefix: string
   readonly #logger: Logger | undefined
+  readonly #clock: Pick<Clock, 'now'>
+  /** For each kind, when each of its subjects may be logged again. The subject that was logged first comes first. */
+  readonly #dueAt = new Map<string, Map<string, number>>()
 
   /** `name`: the database's name, which begins each line. Without a `logger`, warnings go to `process.emitWarning`. */
-  constructor(name: string | undefined, logger: Logger | undefined) {
+  constructor(name: string | undefined, logger: Logger | undefined, clock: Pick<Clock, 'now'> = systemClock) {
     this.#db = name ?? DEFAULT_NAME
     this.#prefix = name === undefined ? '' : `${name}: `
     this.#logger = logger
+    this.#clock = clock
   }
 
   /** Logs that a problem is over. Never throws. Without a logger nothing is written. */
@@ -33,6 +49,40 @@ export class OperatorLog {
     const emit = () => process.emitWarning(line, 'TidemarkWarning')
     if (this.#logger === undefined) emit()
     else this.#write('warn', line, emit)
+  }
+
+  /** As {@link warn}, but only the first time for this key, and only while its kind has room. Returns whether it logged. */
+  once(key: LogKey, message: Message, cause?: unknown): boolean {
+    return this.every(Number.POSITIVE_INFINITY, key, message, cause)
+  }
+
+  /** As {@link once}, but the key is forgotten after `periodMs`, which also makes room for another subject. */
+  every(periodMs: number, key: LogKey, message: Message, cause?: unknown): boolean {
+    const { kind, subject, max = MAX_SUBJECTS } = typeof key === 'string' ? { kind: key, subject: '' } : key
+    const now = this.#clock.now()
+    const subjects = this.#subjectsOf(kind, now)
+    if (subjects.has(subject) || subjects.size >= max) return false
+
+    subjects.set(subject, now + periodMs)
+    this.warn(typeof message === 'string' ? message : message(), cause)
+    return true
+  }
+
+  /** How many subjects of this kind are remembered. Lets a caller skip costly work for a line that has no room. */
+  count(kind: string): number {
+    return this.#subjectsOf(kind, this.#clock.now()).size
+  }
+
+  /** The subjects that are not due yet. A kind has one period, so they become due in the order in which they were logged. */
+  #subjectsOf(kind: string, now: number): Map<string, number> {
+    const subjects = this.#dueAt.get(kind) ?? new Map<string, number>()
+    this.#dueAt.set(kind, subjects)
+
+    for (const [subject, dueAt] of subjects) {
+      if (dueAt > now) break
+      subjects.delete(subject)
+    }
+    return subjects
   }
 
   /**

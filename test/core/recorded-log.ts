@@ -1,0 +1,7 @@
+import { OperatorLog } from '../../src/core/events/operator-log.js'
+import type { Clock } from '../../src/core/support/clock.js'
+
+/** An operator's log that appends its warnings to `lines`. */
+export function recordedLog(lines: string[] = [], clock?: Pick<Clock, 'now'>): OperatorLog {
+  return new OperatorLog(undefined, { warn: line => void lines.push(line) }, clock)
+}
