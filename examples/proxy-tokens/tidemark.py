@@ -1,4 +1,4 @@
-# Django middleware that carries tokens to Tidemark's proxy. See docs/recipes/proxy-tokens.md.
+# Django middleware that carries tokens to Tidemark's proxy. See docs/proxy.md.
 import base64
 import re
 import secrets

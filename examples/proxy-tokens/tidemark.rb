@@ -1,4 +1,4 @@
-# Rails middleware that carries tokens to Tidemark's proxy. See docs/recipes/proxy-tokens.md.
+# Rails middleware that carries tokens to Tidemark's proxy. See docs/proxy.md.
 class TidemarkTokens
   TOKEN = /\A[\w-]{8,256}\z/
   CREDENTIAL = /auth(?!or(?!i[sz]))|token(?!s)|key(?!s|word)|secret|passw|credential|signature|session|bearer|jwt

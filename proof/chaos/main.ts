@@ -1,5 +1,5 @@
 /**
- * `npm run chaos`: see docs/advanced/proof.md.
+ * `npm run chaos`: see proof/README.md.
  *
  * An audit table records which value each write replaced, so the checker need not trust a router. What
  * must hold:

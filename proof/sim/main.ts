@@ -1,5 +1,5 @@
 /**
- * `npm run sim`: see docs/advanced/proof.md.
+ * `npm run sim`: see proof/README.md.
  *
  * What is simulated:
  *

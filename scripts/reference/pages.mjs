@@ -25,7 +25,14 @@ export const PAGES = {
 }
 
 /** The pages in docs/reference that are not generated, with their titles. */
-export const HANDWRITTEN = { 'verify.md': 'A run of `tidemark verify`', 'histories.md': 'Histories' }
+export const HANDWRITTEN = {
+  'routing.md': 'Routing rules',
+  'limits.md': 'Rare limits',
+  'formats.md': 'Formats',
+  'cli.md': 'The `tidemark` command',
+  'verify.md': 'A run of `tidemark verify`',
+  'histories.md': 'Histories',
+}
 
 /** The groups of `tidemark()`'s options. Options that are not listed go into {@link LAST_GROUP}. */
 export const OPTION_GROUPS = {

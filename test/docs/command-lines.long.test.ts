@@ -51,8 +51,8 @@ test('the documentation has command lines of every program', () => {
   expect([...commands]).toEqual(expect.arrayContaining(['tidemark verify', 'tidemark status', 'sim', 'chaos', 'fuzz', 'bench']))
 })
 
-test('docs/operation/cli.md lists all commands', () => {
-  const page = readFileSync(join(PROJECT, 'docs/operation/cli.md'), 'utf8')
+test('docs/reference/cli.md lists all commands', () => {
+  const page = readFileSync(join(PROJECT, 'docs/reference/cli.md'), 'utf8')
   const listed = [...page.split('```')[1]!.matchAll(/^tidemark (\S+)/gm)].map(([, name]) => name)
   expect(listed.sort()).toEqual(COMMANDS.map(({ name }) => name).sort())
 })

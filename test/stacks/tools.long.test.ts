@@ -49,7 +49,7 @@ test('ts-jest with CommonJS loads Tidemark with the recipe, and not without it',
   const options = ['--runInBand', '--no-watchman', '--no-colors', '--cacheDirectory=cache', '--testTimeout=60000']
   await expect(project.run('jest', [...options, '--preset=ts-jest'], env)).rejects.toThrow(/import statement|ES Module/)
 
-  for (const file of ['jest.config.cjs', 'jest.environment.cjs', 'jest.setup.cjs']) await copyFromManual('node.md', file)
+  for (const file of ['jest.config.cjs', 'jest.environment.cjs', 'jest.setup.cjs']) await copyFromManual('orms.md', file)
   await pauseReplica()
 
   expect(await project.run('jest', options, env)).toMatch(/Tests: +1 passed, 1 total/)

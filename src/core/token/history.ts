@@ -12,7 +12,7 @@ import type { Clock } from '../support/clock.js'
 import type { Marks, ScopeId } from './scope.js'
 import { boundMarks, joinMarks, sameMarks } from './scope.js'
 
-/** What a session requires of its reads: see docs/advanced/alternatives.md#choose-a-guarantee. */
+/** What a session requires of its reads: see docs/guarantees.md#choose-a-guarantee. */
 export type Guarantee =
   /** The session sees everything that it has written. */
   | 'read-your-writes'

@@ -1,4 +1,4 @@
-/** Runs the programs of docs/recipes/applications.md on the real libraries, with a paused replica. */
+/** Runs the programs of docs/production.md on the real libraries, with a paused replica. */
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'

@@ -1,4 +1,4 @@
-/** What docs/operation/incidents.md tells an operator to do to take a replica out of all processes at once. */
+/** What docs/operation/runbook.md tells an operator to do to take a replica out of all processes at once. */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
