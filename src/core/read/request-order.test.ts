@@ -95,6 +95,58 @@ test('a long request leaves the primary under steady writes', async () => {
   expect(last.node).toBe('b')
 })
 
+describe('under steady writes, with the first read on the primary,', () => {
+  async function busyWorld(lagMs: number, useReplicas = true) {
+    const world = await newWorld({ nodes: ALONE, useReplicas })
+    const { cluster, db, during, pass, request, read } = world
+    const writeAs = (session: SimulatedSession) => during(() => session.write([['k', '1']]))
+    cluster.delayReplay('b', lagMs)
+    for (let i = 0; i < 100; i++) await writeAs(db.session()).then(() => pass(10))
+
+    const author = db.session()
+    await writeAs(author)
+    const page = request(author.token())
+
+    async function readPage(reads: number, pauseMs = 10) {
+      const outcomes = []
+      while (outcomes.length < reads) {
+        await writeAs(db.session())
+        outcomes.push(await read(page))
+        await pass(pauseMs)
+      }
+      expect(outcomes[0]).toMatchObject({ reason: 'behind' })
+      return outcomes
+    }
+    return { ...world, page, readPage }
+  }
+
+  test.each([
+    ['returns to a replica that lags by 30 ms', true, undefined],
+    ['would return, according to a dry run', false, 'replicas-off'],
+  ])('a page of 30 reads %s', async (_, useReplicas, reason) => {
+    const { readPage } = await busyWorld(30, useReplicas)
+
+    const outcomes = await readPage(30)
+
+    expect(outcomes.slice(8).map(each => each.reason)).toEqual(Array(22).fill(reason))
+  })
+
+  test('a page of four reads does not wait, although it outlasts the lag', async () => {
+    const { readPage } = await busyWorld(30)
+
+    for (const { waitedMs } of await readPage(4, 25)) expect(waitedMs).toBe(0)
+  })
+
+  test('no read waits while the primary streams rows to the request', async () => {
+    const { db, page, read, readPage } = await busyWorld(300)
+    await read(page)
+    const node = db.core.cluster.node('a')
+    db.core.executor.callers.stream(page.bookmark.ofRequest, { node, incarnation: node.incarnation }, new Promise(() => {}))
+
+    for (const outcome of await readPage(100, 30)) expect(outcome).toMatchObject({ node: 'a', waitedMs: 0 })
+  })
+})
+
 test('a request whose replica fails does not move to an older one', async () => {
   const { cluster, queries, pass, request, read, write } = await newWorld({})
   await write()

@@ -10,7 +10,8 @@
  *
  * **Why commit wait's procedure is not enough.** With sessions, no position queries are sent anyway. Under steady writes each
  * read would ask for its ceiling, find the replica behind it, and then run on the primary after all. So a request asks at most
- * once per second, and reads from the primary in between.
+ * once per second, and reads from the primary in between. Only a wait brings it back, and a wait lasts as long as the replica
+ * lags. That is worthwhile once the request has been reading for that long, since it is then likely to go on as long again.
  *
  * **Exceptions.**
  *
@@ -42,8 +43,9 @@ interface Parts {
 }
 
 const QUERY_EVERY_MS = 1_000
-/** From its second attempt on, a request may wait for a replica. So a short page never waits, and a wait at most doubles the time. */
-const LONG_REQUEST_WAIT_MS = QUERY_EVERY_MS
+const MAX_WAIT_MS = 1_000
+/** A page with so few reads does not wait in its first second. Time alone would not protect it: the known lag is a lower bound. */
+const SHORT_PAGE_READS = 4
 
 /** With the other reasons, the application's statement, option or method has asked for the primary. */
 const CHOSEN_BY_TIDEMARK: ReadonlySet<PrimaryReason> = new Set([
@@ -104,6 +106,7 @@ export class RequestRead {
   readonly #context: CommitWaitContext
   readonly #callers: Callers
   readonly #read: CallerRead
+  readonly #firstReadAt: number
   /** In a dry run: the primary only stands in for a replica. */
   #standsIn = false
   #doubtsPrimary = false
@@ -113,6 +116,8 @@ export class RequestRead {
     this.#context = context
     this.#callers = callers
     this.#read = callers.beginRead(bookmark, isBound)
+    bookmark.firstReadAt ??= context.clock.now()
+    this.#firstReadAt = bookmark.firstReadAt
   }
 
   /** Whether a server that satisfies the read's present fence may serve it. A `Node` stands for its last known incarnation. */
@@ -188,7 +193,7 @@ export class RequestRead {
   predict(reason: PrimaryReason): PrimaryReason {
     const { bookmark, seen } = this.#read
     if (reason !== 'replicas-off') return reason
-    if (seen !== undefined && !this.#mayHaveArrived(seen.all)) return 'behind'
+    if (seen !== undefined && !this.#wouldReturn(seen.all)) return 'behind'
 
     if (seen !== undefined) bookmark.seen = undefined
     this.#standsIn = true
@@ -205,19 +210,34 @@ export class RequestRead {
     return this.#standsIn ? answer : this.#callers.stream(this.#read.bookmark, requestSourceOf(source), answer)
   }
 
+  /** Learns the ceiling's position and waits for it on `replica`, as far as either is worthwhile now. */
   async #queryIfDue(replica: Node, ceiling: Ceiling, signal: AbortSignal | undefined): Promise<void> {
     const { clock, cluster } = this.#context
     const { bookmark } = this.#read
-    if (clock.now() < bookmark.waitsFrom) return
+    const limitMs = this.#waitLimitMs(replica)
+    const mayHaveArrived = replica.balanced || !cluster.isBehind(replica)
+    const isDue = limitMs > 0 ? clock.now() >= bookmark.waitsFrom : mayHaveArrived && clock.now() >= bookmark.queriesFrom
+    if (!isDue) return
 
-    const waits = bookmark.waitsFrom > Number.NEGATIVE_INFINITY && !replica.balanced
-    const isInVain = !waits && !replica.balanced && cluster.isBehind(replica)
-    if (!isInVain) await this.#callers.wait(bookmark, replica, ceiling, signal, waits ? LONG_REQUEST_WAIT_MS : 0)
-    bookmark.waitsFrom = clock.now() + QUERY_EVERY_MS
+    await this.#callers.wait(bookmark, replica, ceiling, signal, limitMs)
+    bookmark.waitsFrom = clock.now() + limitMs
+    bookmark.queriesFrom = clock.now() + QUERY_EVERY_MS
 
     // If the primary has just gone silent, the read must not be sent there.
-    const isUnanswered = !isInVain && this.#callers.positionOf(ceiling) === undefined
-    if (isUnanswered) await this.#checkPrimary(signal)
+    if (this.#callers.positionOf(ceiling) === undefined) await this.#checkPrimary(signal)
+  }
+
+  /** How long the read may wait for `replica`. The next wait is as far away, so waits take at most about half of the time. */
+  #waitLimitMs(replica: Node): number {
+    const { run, streams = [] } = this.#read.bookmark
+    // Each further row from another server raises the ceiling again.
+    const streamsElsewhere = [...streams].some(({ node }) => node !== replica)
+    if (replica.balanced || streamsElsewhere) return 0
+
+    const readingMs = this.#context.clock.now() - this.#firstReadAt
+    const isLong = readingMs >= MAX_WAIT_MS || (run > SHORT_PAGE_READS && readingMs >= replica.lagMs)
+    // The lag alone would leave no time for the poll that reports the arrival.
+    return isLong ? Math.min(MAX_WAIT_MS, 2 * readingMs) : 0
   }
 
   /** Brings `cluster.writable` up to date. */
@@ -239,10 +259,11 @@ export class RequestRead {
     return { ...fence, kind: 'primary', position: Position.of(own), because: 'behind', isLatest: true }
   }
 
-  #mayHaveArrived(ceiling: Ceiling): boolean {
+  /** For a dry run: whether a replica has the ceiling, or would get it within a wait. */
+  #wouldReturn(ceiling: Ceiling): boolean {
     const { cluster } = this.#context
     const position = this.#callers.positionOf(ceiling)
     const hasIt = (node: Node) => (position === undefined ? !cluster.isBehind(node) : opens({ kind: 'at', ...position }, node))
-    return cluster.nodes.some(node => isReadable(node, undefined) && hasIt(node))
+    return cluster.nodes.some(node => isReadable(node, undefined) && (hasIt(node) || node.lagMs < this.#waitLimitMs(node)))
   }
 }
