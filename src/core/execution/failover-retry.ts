@@ -78,6 +78,13 @@ export class FailoverRetry {
     return untilAborted(poll, signal)
   }
 
+  /** As {@link waitForPrimary}, for an unsent request that `FailoverWait.holds`. */
+  hold(need: PrimaryNeed, signal: AbortSignal | undefined): Promise<boolean> {
+    const waiting = this.waitForPrimary(need, signal)
+    void this.#failover.checkLatePrimary()
+    return waiting
+  }
+
   /** Resolves to whether there is a primary before the request's time is up. */
   async waitForPrimary(need: PrimaryNeed, signal: AbortSignal | undefined): Promise<boolean> {
     const failover = this.#failover

@@ -5,6 +5,10 @@
  * time, and fill the process with waiting requests. So one budget runs down while no server takes writes, and grows back
  * at the same rate while one does. When it is spent, all waits end, and later requests fail at once.
  *
+ * **A late poll proves nothing.** The primary may be frozen, and a write that is sent there would end in doubt. Or it is healthy
+ * behind a busy pooler, and a write that waits for a timely poll would starve. So the first held request sends a position
+ * query in its place, on the application's pool and without the poll's deadline. An answer releases all of them.
+ *
  * A waiting request holds no connection and no slot. `failover-retry.ts` decides which requests may wait.
  */
 
@@ -23,6 +27,9 @@ type Context = Pick<
 
 /** A read-only MySQL primary serves reads, but no writes. */
 export type PrimaryNeed = 'read' | 'write'
+
+/** Resolves to whether the primary answers on one of the application's connections. Never rejects. */
+type PrimaryCheck = (signal: AbortSignal) => Promise<boolean>
 
 interface Waiter {
   readonly need: PrimaryNeed
@@ -44,8 +51,14 @@ export class FailoverWait {
   /** The incarnation that took writes at the last change of the cluster. */
   #writer: string | undefined
   #wasUsable = false
+  readonly #isAnswering: PrimaryCheck
+  /** Ends the query of {@link checkLatePrimary}, while that runs. */
+  #lateCheck: AbortController | undefined
+  /** The primary has answered that query, and all polls since have been late. */
+  #isOnlySlow = false
 
-  constructor(context: Context) {
+  constructor(context: Context, isAnswering: PrimaryCheck) {
+    this.#isAnswering = isAnswering
     this.context = context
     this.limitMs = context.failoverWaitMs ?? 0
     context.cluster.onChange(node => this.#onChange(node))
@@ -67,7 +80,7 @@ export class FailoverWait {
    * flight, and may be impossible to retry.
    */
   holds(need: PrimaryNeed): boolean {
-    if (this.limitMs === 0 || this.hasPrimaryFor(need)) return false
+    if (this.limitMs === 0 || this.hasPrimaryFor(need) || this.#isOnlySlow) return false
     return (this.hasPrimaryFor('read') || this.#isPrimaryDown) && this.allowedMs > 0
   }
 
@@ -88,6 +101,20 @@ export class FailoverWait {
     if (this.confirming === poll) this.confirming = undefined
   }
 
+  /** Call this when a held request has begun to wait. Ends all waits if the primary turns out to be only slow. */
+  async checkLatePrimary(): Promise<void> {
+    if (this.size === 0 || this.#lateCheck !== undefined || !this.#isPollLate) return
+
+    const check = new AbortController()
+    this.#lateCheck = check
+    const hasAnswered = await this.#isAnswering(check.signal)
+    if (check.signal.aborted) return
+
+    this.#lateCheck = undefined
+    this.#isOnlySlow = hasAnswered && this.#isPollLate
+    if (this.#isOnlySlow) for (const waiter of this.#waiters) waiter.end('resumed')
+  }
+
   /** Resolves to whether a primary has come within `timeoutMs`. `false` also after {@link close}, or when `signal` aborts. */
   async wait(need: PrimaryNeed, timeoutMs: number, signal: AbortSignal | undefined): Promise<boolean> {
     const { clock } = this.context
@@ -102,6 +129,7 @@ export class FailoverWait {
         timer.cancel()
         signal?.removeEventListener('abort', cancel)
         this.#waiters.delete(waiter)
+        if (this.size === 0) this.#abortLateCheck()
         this.#publish(reached, clock.now() - startedAt)
         resolve(reached)
       }
@@ -126,8 +154,20 @@ export class FailoverWait {
     return cluster.primary?.reachable === false && engine.isLoginRefused?.(cluster.primary.problem?.cause) !== true
   }
 
+  /** Whether the primary counts as down although no connection to it was refused or has broken. */
+  get #isPollLate(): boolean {
+    const { cluster, engine } = this.context
+    return this.#isPrimaryDown && engine.rerouteReasonOf(cluster.primary?.problem?.cause, false) !== 'unreachable'
+  }
+
+  #abortLateCheck(): void {
+    this.#lateCheck?.abort()
+    this.#lateCheck = undefined
+  }
+
   #onChange(node: Node): void {
     const { cluster, engine } = this.context
+    this.#isOnlySlow &&= this.#isPollLate
     if (cluster.isIncomplete) return
     if (this.limitMs > 0) this.#notePrimary()
     if (this.size === 0) return

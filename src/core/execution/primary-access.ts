@@ -39,7 +39,7 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
   constructor(context: ExecutionContext<L, N>, inFlight: InFlight<L>) {
     this.#context = context
     this.#inFlight = inFlight
-    this.failover = new FailoverWait(context)
+    this.failover = new FailoverWait(context, signal => this.position(signal).then(Boolean, () => false))
   }
 
   /** Returns a free connection to the primary, if there is one now. */
@@ -105,7 +105,7 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
   async acquireOrWait({ need, retry, signal, session, caller }: PrimaryRequest): Promise<NodeLease<L> | undefined> {
     // If the wait runs out, the statement is sent all the same, and the server decides.
     const isHeld = this.failover.holds(need)
-    if (isHeld && (await retry.waitForPrimary(need, signal))) return undefined
+    if (isHeld && (await retry.hold(need, signal))) return undefined
 
     try {
       const leased = await this.acquire(signal, session, caller, retry.spentMs)
@@ -130,12 +130,14 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
     const { cluster, nodes } = this.#context
     const queryPosition = async ({ lease, node }: NodeLease<L>) => {
       const use = this.#inFlight.enter(node, lease, false)
-      const seen = await nodes
-        .get(node)
-        ?.locate(lease)
-        .catch(() => undefined)
+      const target = nodes.get(node)
+      // A silent primary would keep the connection after the caller has left.
+      const cut = () => target?.cut(lease)
+      signal?.addEventListener('abort', cut)
+      const seen = await target?.locate(lease).catch(() => undefined)
+      signal?.removeEventListener('abort', cut)
 
-      const counts = seen !== undefined && use.successor === undefined && this.#writesHere(lease, node)
+      const counts = seen !== undefined && !signal?.aborted && use.successor === undefined && this.#writesHere(lease, node)
       this.#inFlight.leave(use)
       lease.release(!counts)
       return counts ? cluster.positionOf(seen) : undefined

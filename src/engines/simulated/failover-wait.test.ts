@@ -1,6 +1,6 @@
 /** The option `failoverWaitMs`, on the virtual clock. The primary is `a`. */
 import { getEventListeners, setMaxListeners } from 'node:events'
-import { expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { simulatedWorld } from '../../../test/engines/simulated-world.js'
 import { MAX_FAILOVER_WAITERS } from '../../core/execution/failover-wait.js'
 import { replica } from '../../core/routing/replica.js'
@@ -210,4 +210,54 @@ test.each(['stays away', 'has no free connection'])('the connection timeout hold
     expect(error).toBeInstanceOf(Error)
     expect(Math.abs(ms - 3_000)).toBeLessThan(AT_ONCE_MS)
   }
+})
+
+describe('after a late poll', () => {
+  /** The simulated engine reports a late poll as a lost connection. The real ones have an error of their own. */
+  async function withLatePolls() {
+    const world = await opened()
+    const { db, during, pass, write } = world
+    await during(() => write('warm'))
+    const primary = db.core.cluster.node('a')
+    vi.spyOn(db.core.executor.targetOf(primary), 'probe').mockRejectedValue(new Error('did not answer in time'))
+    await pass(1_000)
+    expect(primary.reachable).toBe(false)
+    return world
+  }
+
+  test('a healthy primary takes writes', async () => {
+    const { during, pass, write, waits } = await withLatePolls()
+
+    for (let i = 0; i < 3; i++) {
+      const { error, ms } = await during(write)
+      expect([error, ms < AT_ONCE_MS]).toEqual([undefined, true])
+      await pass(1_000)
+    }
+    expect(waits()).toMatchObject({ waiting: 0, byResult: { resumed: 1 } })
+  })
+
+  test('a write is not sent to a frozen primary, and runs on its successor', async () => {
+    const { cluster, during, pass, write } = await withLatePolls()
+    cluster.freeze('a')
+    const held = write()
+    await pass(2_000)
+
+    cluster.promote('b')
+
+    expect((await during(() => held)).error).toBeUndefined()
+  })
+
+  test('the query for a frozen primary ends with the last waiter', async () => {
+    const { db, cluster, pass, write } = await withLatePolls()
+    const caller = new AbortController()
+    cluster.freeze('a')
+    write('k', caller.signal)
+    await pass(500)
+    expect(db.core.executor.inFlight.size).toBe(1)
+
+    caller.abort()
+    await pass(10)
+
+    expect(db.core.executor.isBusy).toBe(false)
+  })
 })

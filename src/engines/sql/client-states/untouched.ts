@@ -87,7 +87,7 @@ export class Untouched<T extends SqlTypes> implements ClientState<T> {
     const need = primaryNeedOf(classified)
     if (!failover.holds(need)) return undefined
 
-    const waiting = client.queue.waitFor(wait => new FailoverRetry(failover).waitForPrimary(need, options.signal ?? wait))
+    const waiting = client.queue.waitFor(wait => new FailoverRetry(failover).hold(need, options.signal ?? wait))
     return waiting.then(hasPrimary => (hasPrimary || client.isClosed ? this.#reconnect(connect) : undefined))
   }
 
