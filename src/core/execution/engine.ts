@@ -183,6 +183,8 @@ export interface Engine<S extends NodeSpec = NodeSpec, N extends EngineNode = En
   rerouteReasonOf(error: unknown, onReplica: boolean): RerouteReason | undefined
   /** @internal Whether the server has failed a statement, other than by a timeout or a cancel. See `replica-errors.ts`. */
   isRetryable?(error: unknown): boolean
+  /** @internal Whether a pooler has refused a statement without sending it to its server. See `lost-executions.ts`. */
+  isTurnedAway?(error: unknown): boolean
   /** Whether a running server has refused the user, the password or the database. No request waits for a failover then. */
   isLoginRefused?(error: unknown): boolean
   /**

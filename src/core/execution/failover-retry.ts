@@ -8,13 +8,14 @@
  * the failover has lost.
  *
  * **A broken connection does not prove a failover.** An operator may have ended a runaway query, which must not run again. So
- * a request is retried only if the primary has gone or changed since its attempt began.
+ * a request is retried only if the primary has gone or changed since its attempt began, and `lost-executions.ts` limits how often.
  */
 
 import { NotServedError } from '../routing/not-served-error.js'
 import { untilAborted } from '../support/until-aborted.js'
 import { NoPrimaryError } from './errors.js'
 import type { FailoverWait, PrimaryNeed } from './failover-wait.js'
+import { isLostExecution, LostExecutions } from './lost-executions.js'
 
 export class FailoverRetry {
   /** A request waits only once for `FailoverWait.confirming`, so that the errors of others cannot starve it. */
@@ -26,6 +27,7 @@ export class FailoverRetry {
   #changes: number
   #firstWaitAt: number | undefined
   #hasRechecked = false
+  #lost: LostExecutions | undefined
 
   /** `ownLimitMs`: a time for this request alone, in place of the budget of the process. */
   constructor(failover: FailoverWait, ownLimitMs?: number) {
@@ -43,6 +45,13 @@ export class FailoverRetry {
   /** Whether the request has begun to wait, and has not reached its deadline. */
   get hasTimeLeft(): boolean {
     return this.#firstWaitAt !== undefined && this.#failover.context.clock.now() < this.#deadline(this.#firstWaitAt)
+  }
+
+  /** Call it once for each failed execution of a read that has no ladder. Returns whether the primary may run it again. */
+  mayResendAfter(error: unknown): boolean {
+    this.#lost ??= new LostExecutions()
+    if (isLostExecution(error, this.#failover.context.engine)) this.#lost.addPrimary()
+    return this.#lost.allowsPrimary
   }
 
   /** Resolves to whether the request should start over after `error`. Like all waits here, it rejects only if `signal` aborts. */

@@ -7,6 +7,7 @@ import type { FailedSetups } from '../execution/failed-setups.js'
 import type { FailoverRetry } from '../execution/failover-retry.js'
 import type { Fences } from '../execution/fences.js'
 import type { InFlight } from '../execution/in-flight.js'
+import type { LostExecutions } from '../execution/lost-executions.js'
 import type { ReplicaErrors } from '../execution/replica-errors.js'
 import type { LatestFences } from '../latest/latest-fences.js'
 import { type Fence, NO_FENCE } from '../routing/fence.js'
@@ -39,6 +40,8 @@ export interface WantedRead {
   readonly isUncounted?: boolean
   /** @internal Set if the read may wait for the next primary. */
   retry?: FailoverRetry
+  /** @internal Set once an execution has lost its connection. It lasts when the read starts over. */
+  lost?: LostExecutions
   /** Set when the read has been served. */
   outcome?: Outcome
 }

@@ -39,6 +39,7 @@ import type { Outcome } from '../events/outcome.js'
 import type { EngineNode, Lease } from '../execution/engine.js'
 import type { NodeLease } from '../execution/execution-context.js'
 import type { FailoverRetry } from '../execution/failover-retry.js'
+import { isLostExecution, LostExecutions } from '../execution/lost-executions.js'
 import { rerouted } from '../execution/node-errors.js'
 import { isForReplicasOnly, type PrimaryRetry } from '../execution/replica-errors.js'
 import type { Node } from '../node/node.js'
@@ -171,6 +172,8 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
   /** The attempt has failed. Throws unless another node may serve: the caller must then {@link choose} again. */
   fail(error: unknown): void {
     const use = this.#attempt?.pass?.use
+    if (use !== undefined && isLostExecution(error, this.#parts.context.engine)) this.#countLost(use.node)
+
     if (use === undefined) this.#failAttempt(error)
     else if (use.successor === undefined) this.#failAttempt(this.#rerouteFor(error, use.node))
     // Another server took over. If it has the same address, it may serve the read.
@@ -200,7 +203,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     if (walk === undefined || !(error instanceof NotServedError)) throw error
 
     const fallsBack = needs.fallsBack && !cluster.writable
-    const mayWait = !fallsBack && walk.request.ladder.some(usesPrimary)
+    const mayWait = !fallsBack && walk.lost?.allowsPrimary !== false && walk.request.ladder.some(usesPrimary)
     if (mayWait && (await retry.afterError(error, options.signal))) return
 
     router.publishRefusal(walk, error)
@@ -228,6 +231,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
 
     const walk = new Walk(requestFor(this.#read, fence, context, this.#callerRead?.bookmark, this.#cached, this.#requestRead))
     walk.slotWaitMs = this.#read.retry?.spentMs ?? 0
+    walk.lost = this.#read.lost
     this.#walk = walk
     this.#skipFailedSetups(walk)
 
@@ -479,6 +483,16 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     if (session !== undefined) session.lastOutcome = outcome
     options.onServed?.(outcome)
     return outcome
+  }
+
+  #countLost(node: Node): void {
+    const { walk } = this.#currentAttempt()
+    const lost = this.#read.lost ?? new LostExecutions()
+    if (node === walk.triedPrimary) lost.addPrimary()
+    else lost.addReplica(node)
+
+    this.#read.lost = lost
+    walk.lost = lost
   }
 
   /** Returns a `Reroute` if another node may run a read that was sent to `node`. Otherwise returns the error itself. */

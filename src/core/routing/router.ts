@@ -75,6 +75,7 @@ export class Router {
     request.signal?.throwIfAborted()
 
     this.#readmitPromoted(walk)
+    this.#excludeLost(walk)
     walk.roundRobin ??= this.#nextRoundRobin(request)
     const situation = this.situation(request, walk, walk.roundRobin)
     const [rung, step] = this.#choose(walk, situation)
@@ -151,6 +152,17 @@ export class Router {
   #readmitPromoted(walk: Walk): void {
     const { primary } = this.cluster
     if (primary !== undefined && primary !== walk.triedPrimary) walk.excluded?.delete(primary)
+  }
+
+  /** See `execution/lost-executions.ts`. */
+  #excludeLost(walk: Walk): void {
+    const { lost } = walk
+    if (lost === undefined) return
+
+    for (const node of this.cluster.nodes) {
+      const isAllowed = node === this.cluster.primary ? lost.allowsPrimary : lost.allowsReplica(node)
+      if (!isAllowed) walk.exclude(node)
+    }
   }
 
   /**

@@ -80,6 +80,8 @@ export class Walk {
   slot: Leave | undefined
   /** Nodes that have failed or refused the read. */
   excluded: Set<Node> | undefined
+  /** @internal Keeps the read from servers that it may have crashed, whatever else readmits them. */
+  lost: { readonly allowsPrimary: boolean; allowsReplica(node: Node): boolean } | undefined
   /** The last node that the read has gone to as the primary. */
   triedPrimary: Node | undefined
   /** A replica refused the statement because it writes. */

@@ -160,7 +160,7 @@ async function mayStartOver<R>(
   if (on !== undefined || isStream) return false
 
   if (sent.isRefused) return retry.afterRefusal(signal)
-  return !mayWrite && retry.afterError(sent.error, signal)
+  return !mayWrite && retry.mayResendAfter(sent.error) && retry.afterError(sent.error, signal)
 }
 
 export class Writes<L extends Lease, N extends EngineNode<L>> {
@@ -213,7 +213,7 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
 
     // 2. Send the statement.
     const attempt = this.#beginAttempt(request, leased)
-    const sending = this.#noteForRequest(request, attempt, this.#send(request, attempt, send))
+    const sending = this.#noteForRequest(request, attempt, this.#send(request, attempt, send, retry))
     const sent = await (options.isStream ? this.#callers.stream(attempt.bookmark, attempt.source, sending) : sending)
     if (sent === undefined) return this.write(scope, options, send, retry)
 
@@ -321,6 +321,7 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     { options, mayWrite }: WriteRequest<R, L>,
     { lease, node, plan }: Attempt<L>,
     send: SendWrite<L, R>,
+    retry: FailoverRetry,
   ): Promise<Sent<R> | undefined> {
     const canMove = !mayWrite && options.on === undefined
 
@@ -337,7 +338,7 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
 
     if (use.successor === undefined) return sent
     if (!canMove) return unanswered(sent, new OutcomeUnknownError(node.id, use.successor), options.signal)
-    if (sent.error === undefined) return sent
+    if (sent.error === undefined || !retry.mayResendAfter(sent.error)) return sent
 
     await sent.release()
     return undefined

@@ -6,6 +6,7 @@ import { connectLimitOf } from '../sql/config.js'
 import type { PostgresNodeSpec, TidemarkConfig } from './config.js'
 import { authorityOf } from './connections/authority.js'
 import { ENTRY_BOARD } from './connections/entry-board.js'
+import { isTurnedAway } from './connections/pooler.js'
 import { PostgresNode } from './connections/postgres-node.js'
 import { TableLog } from './connections/table-log.js'
 import { readTimelineHistory } from './connections/timeline-history.js'
@@ -36,6 +37,7 @@ export function postgresEngine(
     },
     rerouteReasonOf,
     isRetryable,
+    isTurnedAway,
     isLoginRefused,
     readLog: (node, request, timeoutMs) => node.forLatest(timeoutMs, lease => log.read(lease, request)),
     entries: ENTRY_BOARD,

@@ -4,6 +4,7 @@ import { describe, expect, test, vi } from 'vitest'
 import { simulatedWorld } from '../../../test/engines/simulated-world.js'
 import { MAX_FAILOVER_WAITERS } from '../../core/execution/failover-wait.js'
 import { replica } from '../../core/routing/replica.js'
+import { asWrite } from '../../core/write/writes.js'
 import { SimulatedCluster } from './cluster.js'
 import { type SimulatedDatabaseConfig, simulatedDatabase } from './simulated-database.js'
 
@@ -259,5 +260,35 @@ describe('after a late poll', () => {
     await pass(10)
 
     expect(db.core.executor.isBusy).toBe(false)
+  })
+})
+
+describe('a read that crashes its server', () => {
+  async function crashesBy(run, options?: Partial<SimulatedDatabaseConfig>) {
+    const { db, cluster, simulation, during } = await opened(options)
+    const crashed: string[] = []
+    const report = async (lease, { id }) => {
+      crashed.push(id)
+      cluster.crash(id)
+      simulation.clock('operator').setTimer(() => cluster.restart(id), 300)
+      return lease.connection.request({ kind: 'read', keys: ['k'] }).finally(() => lease.release(true))
+    }
+
+    await expect(during(() => run(db, report))).rejects.toThrow(/connection/i)
+    return crashed.sort()
+  }
+  const inSession = (db, report) => db.core.executor.read(db.session(), {}, report)
+
+  test('runs twice on the primary, and once on each replica', async () => {
+    expect(await crashesBy(inSession)).toEqual(['a', 'a', 'b', 'c'])
+  })
+
+  test('runs twice if it needs the primary', async () => {
+    const onPrimary = (db, report) => db.core.executor.write('primary', { isRead: true }, asWrite(report))
+    expect(await crashesBy(onPrimary)).toEqual(['a', 'a'])
+  })
+
+  test('runs once on each server without failoverWaitMs', async () => {
+    expect(await crashesBy(inSession, { failoverWaitMs: undefined })).toEqual(['a', 'b', 'c'])
   })
 })

@@ -45,6 +45,7 @@ export class ClientRetry<T extends SqlTypes> {
     const { classified, input } = this.#statement
     if (!isStream(input) && this.#statements.isRefusal(error, classified, input)) return this.#retry.afterRefusal(signal)
     if (!(await this.#isHarmless) && !(await this.#hasProvedHarmless())) return false
+    if (classified.statement.kind !== 'begin' && !this.#retry.mayResendAfter(error)) return false
 
     const isReplaced = error instanceof OutcomeUnknownError
     return isReplaced ? this.#retry.waitForPrimary('read', signal) : this.#retry.afterError(error, signal)
