@@ -99,6 +99,30 @@ describeRule("a replica's failure never reaches the application", options, serve
     })
   })
 
+  test("an application's error does not wait for a primary that is known to be silent", async () => {
+    const except: Exception = ({ mode }) => mode !== 'sessions' && 'its reads need the primary'
+    await using table = await Table.open(servers, { except, options: { pollTimeoutMs: 8_000 } })
+    const hasPrimary = ({ db }) => db.status().some(({ role, usable }) => role === 'primary' && usable)
+
+    async function freezePrimary() {
+      await servers.cluster.freeze('primary')
+      await until(() => !table.applications.some(hasPrimary), 'all applications have noticed')
+    }
+
+    await table
+      .each(async (cell, together) => {
+        await cell.untilOnReplica(failsIf('port = 0'))
+        await cell.request(async caller => {
+          await caller.read(failsIf('port = 0'))
+          await together(freezePrimary)
+
+          await expect(caller.read(failsIf('port > 0'))).rejects.toThrow(TWO_ROWS)
+          await together(() => servers.cluster.thaw('primary'))
+        })
+      })
+      .finally(() => servers.cluster.thaw('primary'))
+  })
+
   test('a restart fails no read and emits no error, and a new collation version is logged', async () => {
     await using table = await Table.open(servers, { except: withoutReplicaReads })
     const { cluster, engine } = servers

@@ -77,10 +77,10 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
   constructor(context: ExecutionContext<L, N>) {
     this.context = context
     this.inFlight = new InFlight(context.cluster, (node, lease, reason) => context.nodes.get(node)?.cut(lease, reason))
-    this.replicaErrors = new ReplicaErrors(context)
     this.failedSetups = new FailedSetups(context)
     this.#admission = new Admission(context)
     this.#primary = new PrimaryAccess(context, this.inFlight)
+    this.replicaErrors = new ReplicaErrors(context, this.failover)
     this.#fences = new Fences(context, this.#primary)
     this.#latest = new LatestFences(context, this.#fences)
     const { inSync } = context

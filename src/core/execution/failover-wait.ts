@@ -74,6 +74,13 @@ export class FailoverWait {
     return this.size < MAX_FAILOVER_WAITERS ? this.#budgetAt(this.context.clock.now()) : 0
   }
 
+  /** Whether there is no primary, and no time to wait for one. It takes a failed poll: one failed connection is not enough. */
+  get isOutage(): boolean {
+    const { primary } = this.context.cluster
+    const isDown = primary === undefined || (primary.unanswered > 0 && this.#isPrimaryDown && !this.#isOnlySlow)
+    return isDown && this.allowedMs === 0
+  }
+
   /**
    * Whether a request should wait although it could get a connection to the primary. A pooler keeps its connections open while
    * the server is down, and a MySQL switchover begins by making the primary read-only. A write that is sent there counts as in

@@ -5,6 +5,9 @@
  * No list of codes can tell the replica's errors from the application's. A damaged page, a full disk and a missing library each
  * have their own, and an extension may raise any. So the primary decides: if it fails too, the caller gets the primary's error,
  * and nothing is held against the replica. The price is that an application's own error runs twice, which is safe for a read.
+ *
+ * While the primary is known to be down, the caller gets the replica's error at once, unless `failoverWaitMs` lets it wait.
+ * Otherwise every malformed id would hang for as long as the primary is silent.
  */
 import { publish } from '../events/events.js'
 import type { Node } from '../node/node.js'
@@ -15,6 +18,7 @@ import type { Clock } from '../support/clock.js'
 import { describeError } from '../support/describe-error.js'
 import { RecentMap } from '../support/recent-map.js'
 import type { Engine } from './engine.js'
+import type { FailoverWait } from './failover-wait.js'
 
 /** Each replica gets one line per error code in this time. */
 const LOG_EVERY_MS = 60_000
@@ -45,10 +49,12 @@ export class PrimaryRetry extends Reroute {
 
 export class ReplicaErrors {
   readonly #context: ReplicaErrorsContext
+  readonly #failover: FailoverWait
   readonly #loggedAt = new RecentMap<string, number>(MAX_LOGGED)
 
-  constructor(context: ReplicaErrorsContext) {
+  constructor(context: ReplicaErrorsContext, failover: FailoverWait) {
     this.#context = context
+    this.#failover = failover
   }
 
   /**
@@ -56,9 +62,13 @@ export class ReplicaErrors {
    * make sure that no rows were delivered.
    */
   retryFor(error: unknown, node: Node): PrimaryRetry | undefined {
+    return this.isUnexplained(error, node) && !this.#failover.isOutage ? new PrimaryRetry(node, error) : undefined
+  }
+
+  /** Whether only a retry on the primary could show whose error it is. */
+  isUnexplained(error: unknown, node: Node): boolean {
     const { engine } = this.#context
-    const isRetried = node.role === 'replica' && engine.isRetryable?.(error) && engine.rerouteReasonOf(error, true) === undefined
-    return isRetried ? new PrimaryRetry(node, error) : undefined
+    return node.role === 'replica' && engine.isRetryable?.(error) === true && engine.rerouteReasonOf(error, true) === undefined
   }
 
   /** Call it when the primary has run the read without an error. Only that proves that the error was the replica's. */
