@@ -44,11 +44,11 @@ describeRule('with failoverWaitMs, only a write or transaction in flight fails',
     (await servers.cluster.query('primary', `SELECT id FROM orders WHERE id = ${id}`)).length
 
   /** Each cell has up to two statements in flight. */
-  function open(more?: object): Promise<Table> {
+  function open(more?: object, except?: Exception): Promise<Table> {
     const isMysql = servers.engine === 'mysql'
     const pool = isMysql ? { connectionLimit: 30 } : { max: 30, idleTimeoutMillis: 120_000 }
     const common = { ...WAITS_FOR_FAILOVER, ...(!isMysql && { waitForCatalog: true }), ...more }
-    return Table.open(servers, { options: kind => (kind === 'proxy' ? common : { ...common, pool }) })
+    return Table.open(servers, { except, options: kind => (kind === 'proxy' ? common : { ...common, pool }) })
   }
 
   /** Leaves idle connections in the pools, and lets Tidemark learn that the lookup only reads. */
@@ -209,4 +209,37 @@ describeRule('with failoverWaitMs, only a write or transaction in flight fails',
       }, refusedWriteFails)
     })
   }
+
+  test('a read that two crashes have interrupted is not sent a third time', async () => {
+    const { cluster, engine } = servers
+    const crash = () => cluster.kill('primary').then(() => cluster.start('primary'))
+    const activity = engine === 'mysql' ? 'SELECT info AS query FROM information_schema.processlist' : 'TABLE pg_stat_activity'
+    const reads: string[] = []
+    await cluster.query('primary', `INSERT INTO logins VALUES ${Array(100).fill('(-1)')}`)
+
+    async function areRunning() {
+      const rows = await cluster.query('primary', activity)
+      return reads.every(read => rows.some(({ query }) => String(query).includes(read)))
+    }
+
+    // A lock would not outlast the first crash, so these reads compute for hours. A few are enough for two cores.
+    const except: Exception = ({ path, mode }) =>
+      !(mode === 'outside a session' && (path === 'pool.query' || path === 'client')) && 'these two paths count for the others'
+
+    await using few = await open({}, except)
+
+    await few.each(async (cell, together) => {
+      const copies = [...'abcdef']
+      const sum = copies.map(copy => `${copy}.id`).join(' + ')
+      const read = `SELECT a.id FROM ${copies.map(copy => `logins ${copy}`)} WHERE ${sum} = ${newId()}`
+      reads.push(read)
+      await warmUp(cell)
+      await cell.read(`${read} LIMIT 0`)
+
+      const sent = outcomeOf(cell.read(read))
+      for (let i = 0; i < 2; i++) await together(() => until(areRunning, 'the reads run').finally(crash))
+
+      expect(await sent).toMatch(/^failed/)
+    })
+  })
 })

@@ -274,7 +274,7 @@ describe('a read that crashes its server', () => {
       return lease.connection.request({ kind: 'read', keys: ['k'] }).finally(() => lease.release(true))
     }
 
-    await expect(during(() => run(db, report))).rejects.toThrow(/connection/i)
+    await expect(during(() => run(db, report))).rejects.toThrow('a has gone away')
     return crashed.sort()
   }
   const inSession = (db, report) => db.core.executor.read(db.session(), {}, report)
