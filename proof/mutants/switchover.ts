@@ -10,8 +10,8 @@ export const SWITCHOVER_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/core/write/writes.ts', [
     [
       'sent-write-repeated',
-      '!mayWrite && retry.afterError',
-      'retry.afterError',
+      '!mayWrite && retry.mayResendAfter',
+      'retry.mayResendAfter',
       simulated('a write whose answer is lost is not sent again'),
     ],
   ]),

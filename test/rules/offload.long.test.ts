@@ -4,7 +4,7 @@ import { createPool } from 'mysql2/promise'
 import pg from 'pg'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { memoryTokenStore } from '../../src/index.js'
-import { type Cell, describeRule, type Exception, newId, REPLICA, type Servers, Table, User } from './table/index.js'
+import { type Caller, type Cell, describeRule, type Exception, newId, REPLICA, type Servers, Table, User } from './table/index.js'
 import type { Together } from './table/table.js'
 
 // Others commit several times within the lag, so the replica never has the primary's newest position. The bound of commit wait
@@ -72,6 +72,28 @@ describeRule('replicas serve the clients that the manual says, under lag and ste
         if (others.length > 0) await expectNoOffload(cell, others, servers, together)
       })
     }
+  })
+
+  test('a page of 30 reads that begins on the primary returns to a replica with little lag', async () => {
+    await servers.cluster.lag(REPLICA, 30)
+    await using table = await Table.open(servers, {
+      except: cell => (cell.mode === 'sessions' ? onlyPoolQuery(cell) : 'only sessions order the reads of a request'),
+    })
+
+    async function replicaReadsOf(cell: Cell, caller: Caller): Promise<number> {
+      let onReplica = 0
+      for (let i = 0; i < 30; i++, await sleep(10)) {
+        await cell.write(`INSERT INTO notes VALUES (${newId()})`, { user: new User() })
+        if (cell.nodeOf(await caller.read(cell.where)) === REPLICA) onReplica++
+      }
+      return onReplica
+    }
+
+    // The real lag depends on the machine. `request-order.test.ts` has the exact counts, in virtual time.
+    await table.each(async cell => {
+      const loadPage = () => cell.request(caller => replicaReadsOf(cell, caller), requestsOf('API key')())
+      await expect.poll(loadPage).toBeGreaterThan(15)
+    })
   })
 })
 

@@ -49,7 +49,7 @@ describe.each([
   ['b', ALONE],
   ['reader', BALANCED],
 ])('a request that has read on the primary, beside %s,', (node, nodes) => {
-  test('stays there, queries its position at most once, and gets no token for that', async () => {
+  test('stays there, queries its position once and for one wait, and gets no token for that', async () => {
     const { db, queries, request, read, write, pageFromPrimary } = await newWorld({ nodes })
     const page = await pageFromPrimary()
 
@@ -59,7 +59,7 @@ describe.each([
       await write()
     }
 
-    expect(queries.mock.calls.length).toBeLessThanOrEqual(1)
+    expect(queries.mock.calls.length).toBeLessThanOrEqual(2)
     expect([page.changed, page.history]).toEqual([false, db.session().history])
     expect(await read(request(page.token()))).toMatchObject({ node, value: 1 })
   })

@@ -220,14 +220,14 @@ export class RequestRead {
     if (!isDue) return
 
     await this.#callers.wait(bookmark, replica, ceiling, signal, limitMs)
-    bookmark.waitsFrom = clock.now() + limitMs
     bookmark.queriesFrom = clock.now() + QUERY_EVERY_MS
+    if (limitMs > 0) bookmark.waitsFrom = bookmark.queriesFrom
 
     // If the primary has just gone silent, the read must not be sent there.
     if (this.#callers.positionOf(ceiling) === undefined) await this.#checkPrimary(signal)
   }
 
-  /** How long the read may wait for `replica`. The next wait is as far away, so waits take at most about half of the time. */
+  /** How long the read may wait for `replica`. 0: a wait would be useless, or too long for this request. */
   #waitLimitMs(replica: Node): number {
     const { run, streams = [] } = this.#read.bookmark
     // Each further row from another server raises the ceiling again.
