@@ -91,14 +91,14 @@ test('with sessions, a job finds its row without a session or with the token, bu
 })
 
 test('with commit wait, a job finds its row only with latest', async () => {
-  const web = await tidemark({ ...config, guarantee: 'commit-wait', commitWaitMs })
+  const db = await tidemark({ ...config, guarantee: 'commit-wait', commitWaitMs })
   const worker = await tidemark({ ...config, guarantee: 'latest', commitWaitMs })
   const naive = await tidemark({ ...config, guarantee: 'commit-wait', commitWaitMs })
-  for (const db of [web, worker, naive]) onTestFinished(() => db.close())
-  const request = () => order(web.pool)
+  for (const each of [db, worker, naive]) onTestFinished(() => each.close())
+  const request = () => order(db.pool)
   const control: Handler = job => finds(naive.pool, job)
-  const handle: Handler = job => finds(web.pool, job)
-  const inWebProcess: Handler = job => web.session(undefined, { guarantee: 'latest' }).run(() => handle(job))
+  const handle: Handler = job => finds(db.pool, job)
+  const inWebProcess: Handler = job => db.session(undefined, { guarantee: 'latest' }).run(() => handle(job))
 
   await expectOnlyControlMisses(request, job => finds(worker.pool, job), control)
   await expectOnlyControlMisses(request, inWebProcess, control)

@@ -31,11 +31,17 @@ async function statusOf(pending: Promise<Response>): Promise<number> {
   return response.status
 }
 
+async function newEditor(cluster: Cluster, url: string): Promise<Browser> {
+  const name = randomUUID()
+  await cluster.query('primary', 'insert into editors values ($1)', [name])
+  return new Browser(url, { 'x-user': name })
+}
+
 const graphql = (program: string): Story => ({
   program,
   title: 'replicas serve queries, and a mutation keeps the changes of others, also in a batch',
-  async play({ url, photo, pause }) {
-    const [ada, bob, cy] = [new Browser(url), new Browser(url), new Browser(url)]
+  async play({ cluster, url, photo, pause }) {
+    const [ada, bob, cy] = [await newEditor(cluster, url), await newEditor(cluster, url), await newEditor(cluster, url)]
     const send = async (browser: Browser, body: unknown) => (await browser.fetch(`${url}/graphql`, json(body))).json()
     const find = { query: `query Find { photo(id: ${photo}) { caption } }` }
     const tag = (name: string) => ({
@@ -53,6 +59,21 @@ const graphql = (program: string): Story => ({
   right: { data: { photo: { caption: 'Gulls #old #ada #bob #cy' } } },
   control: ['[latestInMutations]', '[]'],
   wrong: { data: { photo: { caption: 'Gulls #old #cy' } } },
+})
+
+const demotedEditor = (program: string): Story => ({
+  program,
+  title: 'a demoted editor cannot save, although `context` runs before the plugin',
+  async play({ cluster, url, photo, pause }) {
+    const editor = await newEditor(cluster, url)
+    const send = async (query: string) => (await editor.fetch(`${url}/graphql`, json({ query }))).json()
+    await pause(() => send(`{ photo(id: ${photo}) { caption } }`))
+    await cluster.query('primary', 'delete from editors')
+    return send(`mutation { tag(id: ${photo}, tag: "late") { caption } }`)
+  },
+  right: { data: { tag: null } },
+  control: ['db.background.run(() => isEditor(user))', 'isEditor(user)'],
+  wrong: { data: { tag: { caption: 'Gulls #late' } } },
 })
 
 const betterAuth: Story = {
@@ -173,13 +194,15 @@ const cache: Story = {
     return author.get(`/photos/${photo}`)
   },
   right: expect.objectContaining({ caption: 'Terns' }),
-  control: ['db.background.run(() => findPhoto(id))', 'findPhoto(id)'],
+  control: ["db.session(undefined, { guarantee: 'latest' }).run(() => findPhoto(id))", 'findPhoto(id)'],
   wrong: expect.objectContaining({ caption: 'Gulls' }),
 }
 
 export const STORIES = [
   graphql('yoga'),
   graphql('apollo'),
+  demotedEditor('yoga'),
+  demotedEditor('apollo'),
   betterAuth,
   revokedKey,
   secondDevice,

@@ -10,6 +10,7 @@ import { STORIES, type Story } from './recipe-stories.js'
 const SCHEMA = `
   create table photos (id serial primary key, author text not null, caption text not null);
   create table api_keys (hash text primary key, owner text not null);
+  create table editors (name text primary key);
   create table orders (id serial primary key, paid boolean not null default false)`
 const ADD_PHOTO = "insert into photos (author, caption) values ('grace', 'Gulls') returning id"
 

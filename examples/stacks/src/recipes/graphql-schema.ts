@@ -7,13 +7,24 @@ export const typeDefs = `
   type Mutation { tag(id: Int!, tag: String!): Photo }
 `
 
+export interface Context {
+  readonly mayEdit: boolean
+}
+
+export async function isEditor(user: string | null | undefined): Promise<boolean> {
+  const { rowCount } = await db.pool.query('select from editors where name = $1', [user])
+  return rowCount === 1
+}
+
 export const resolvers = {
   Query: {
     photo: (_: unknown, { id }: { id: number }) => findPhoto(id),
   },
   Mutation: {
     /** Reads, changes and writes, as an ORM's `save()` does. An old read would erase the tags of others. */
-    async tag(_: unknown, { id, tag }: { id: number; tag: string }) {
+    async tag(_: unknown, { id, tag }: { id: number; tag: string }, { mayEdit }: Context) {
+      if (!mayEdit) return null
+
       const photo = await findPhoto(id)
       if (photo === null) return null
       const caption = `${photo.caption} #${tag}`
