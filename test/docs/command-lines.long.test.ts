@@ -1,12 +1,13 @@
 /** Every command in the documentation exists, and takes the options that the documentation gives it. */
 import { execFile } from 'node:child_process'
-import { readdirSync, readFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { COMMANDS } from '../../src/cli/command-line.js'
 import { CompiledCli } from '../cli/compiled-cli.js'
 import { PROJECT } from './compiled-blocks.js'
+import { HANDWRITTEN_PAGES } from './handwritten-pages.js'
 
 interface CommandLine {
   readonly where: string
@@ -19,11 +20,7 @@ interface CommandLine {
 const COMMAND_LINE =
   /(?:^|[`\s])(?:npx --no )?(?:(?<!install )(tidemark (?:use-primary|[a-z]+))|npm run (sim|chaos|fuzz|bench) --)(?=[ `\n])([^`\n]*)/g
 
-const paths = ['', 'docs', 'docs/recipes', 'docs/operation', 'docs/advanced', 'examples', 'examples/regions'].flatMap(folder =>
-  readdirSync(join(PROJECT, folder)).flatMap(name =>
-    name.endsWith('.md') && name !== 'CHANGELOG.md' ? [join(folder, name)] : [],
-  ),
-)
+const paths = HANDWRITTEN_PAGES.filter(path => path !== 'CHANGELOG.md')
 
 const commandLines: CommandLine[] = paths.flatMap(path =>
   [...readFileSync(join(PROJECT, path), 'utf8').matchAll(COMMAND_LINE)].flatMap(([, command, script, rest = '']) => {

@@ -1,6 +1,6 @@
 /** What the manual and the comments show compiles and runs. How to mark blocks of code: see `document.ts`. */
 import { execFile, spawn } from 'node:child_process'
-import { readdirSync, readFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
@@ -9,12 +9,10 @@ import { freePort } from '../../src/testing/network/free-port.js'
 import { describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
 import { CompiledBlocks, type PlacedBlock, PROJECT } from './compiled-blocks.js'
 import { readDocument } from './document.js'
+import { HANDWRITTEN_PAGES } from './handwritten-pages.js'
 import { examplesOf, sourcesIn } from './sources.js'
 
-const paths = ['', 'docs', 'docs/recipes', 'docs/operation', 'docs/advanced', 'examples', 'examples/regions'].flatMap(folder =>
-  readdirSync(join(PROJECT, folder)).flatMap(name => (name.endsWith('.md') ? [join(folder, name)] : [])),
-)
-const documents = new Map(paths.map(path => [path, readDocument(join(PROJECT, path))]))
+const documents = new Map(HANDWRITTEN_PAGES.map(path => [path, readDocument(join(PROJECT, path))]))
 const examples = sourcesIn('src').flatMap(examplesOf)
 const blocks: PlacedBlock[] = [
   ...[...documents].flatMap(([document, read]) => read.blocks.map(block => ({ document, ...block }))),
@@ -67,9 +65,11 @@ test("the README's application shows the author a photo that the replica lacks",
   await expect.poll(photos, { timeout: 30_000 }).toEqual([])
 
   const { headers } = await fetch(url, { method: 'POST', redirect: 'manual' })
-  // The control: the replica serves a visitor without the cookie.
-  await expect.poll(photos, { timeout: 30_000 }).toEqual([])
   expect(await photos(headers.get('set-cookie')!.split(';')[0])).toEqual([{ author: 'ada', caption: 'low tide' }])
+
+  // The README's control: like curl without a jar, fetch follows the redirect and drops the cookies.
+  const postWithoutJar = async () => (await fetch(url, { method: 'POST' })).json()
+  await expect.poll(postWithoutJar, { timeout: 30_000 }).toEqual([])
 })
 
 describeFlavor('mysql', 'programs', flavor => {

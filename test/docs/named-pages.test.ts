@@ -14,3 +14,18 @@ test.each(['src', 'monitoring'])('the pages and headings that %s names exist', f
   expect(addresses).not.toEqual([])
   expect(addresses.filter(isBroken)).toEqual([])
 })
+
+test('the addresses in the messages of earlier releases still exist', () => {
+  const released = [
+    'docs/advanced/regions.md',
+    'docs/operation/connections.md#pool-sizes',
+    'docs/operation/observability.md',
+    'docs/production.md#pool-sizes',
+    'docs/recipes/http.md',
+    'docs/recipes/mysql.md',
+    'docs/recipes/orms.md#bluebird',
+    'docs/recipes/testing.md#tests-that-roll-back',
+    'docs/reference/histories.md',
+  ]
+  expect(released.filter(isBroken)).toEqual([])
+})

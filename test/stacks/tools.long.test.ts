@@ -28,11 +28,11 @@ afterAll(async () => {
   await cluster?.close()
 })
 
-/** Saves the page's code block whose first line is a comment with the file's name. */
-async function copyFromManual(page: string, file: string): Promise<void> {
-  const text = await readFile(join(PROJECT, 'docs', 'recipes', page), 'utf8')
+/** Saves the code block of examples/frameworks.md whose first line is a comment with the file's name. */
+async function copyFromManual(file: string): Promise<void> {
+  const text = await readFile(join(PROJECT, 'examples', 'frameworks.md'), 'utf8')
   const code = text.split(/^```.*\n/m).find(block => block.startsWith(`// ${file}\n`))
-  if (code === undefined) throw new Error(`${page} does not show ${file}`)
+  if (code === undefined) throw new Error(`examples/frameworks.md does not show ${file}`)
 
   const path = join(project.directory, file)
   await mkdir(dirname(path), { recursive: true })
@@ -49,14 +49,14 @@ test('ts-jest with CommonJS loads Tidemark with the recipe, and not without it',
   const options = ['--runInBand', '--no-watchman', '--no-colors', '--cacheDirectory=cache', '--testTimeout=60000']
   await expect(project.run('jest', [...options, '--preset=ts-jest'], env)).rejects.toThrow(/import statement|ES Module/)
 
-  for (const file of ['jest.config.cjs', 'jest.environment.cjs', 'jest.setup.cjs']) await copyFromManual('orms.md', file)
+  for (const file of ['jest.config.cjs', 'jest.environment.cjs', 'jest.setup.cjs']) await copyFromManual(file)
   await pauseReplica()
 
   expect(await project.run('jest', options, env)).toMatch(/Tests: +1 passed, 1 total/)
 })
 
 test("in a Nitro build, the author sees a write that the visitors' replica lacks", async () => {
-  await copyFromManual('http.md', 'server/plugins/tidemark.js')
+  await copyFromManual('server/plugins/tidemark.js')
   await project.run('nitro', ['build'])
 
   const port = await freePort()

@@ -36,7 +36,7 @@ export class Browser {
   announcedUntil = Number.NEGATIVE_INFINITY
   /** When the last cookie arrived. */
   changedAt = Number.NEGATIVE_INFINITY
-  /** A burst keeps no exact positions, so a new timeline makes its writes count as possibly lost (docs/limits.md). */
+  /** A burst keeps no exact positions, so a new timeline makes its writes count as possibly lost (docs/reference/limits.md). */
   mayReportLoss = false
   /** Why the last failed statement has failed. */
   lastError = ''

@@ -1,4 +1,4 @@
-/** The steps by which docs/advanced/regions.md adds a region, from one to two and from two to three, while users write. */
+/** The steps by which examples/regions/README.md adds a region, from one to two and from two to three, while users write. */
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type Tidemark, tidemark } from '../../../src/engines/postgres/index.js'
 import { CREATE_REGION_TABLE } from '../../../src/engines/postgres/regions/region-table.js'

@@ -1,4 +1,4 @@
-/** The steps by which docs/advanced/regions.md repairs a conflict that has stopped the replication between two regions. */
+/** The steps by which examples/regions/README.md repairs a conflict that has stopped the replication between two regions. */
 import { expect, test } from 'vitest'
 import { startRegions } from '../../../src/testing/index.js'
 

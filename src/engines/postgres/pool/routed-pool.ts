@@ -17,7 +17,7 @@ type ConnectCallback = (error: Error | undefined, client: unknown, release: Rele
 
 /**
  * A drop-in replacement for `pg.Pool`, including `instanceof`, promises, callbacks, events and counts. For the main
- * differences, such as resetting a connection on release, see docs/recipes/pool.md#the-pool-1.
+ * differences, such as resetting a connection on release, see docs/recipes/pool.md#differences-from-a-plain-pool.
  *
  * It has no connections of its own, because each server has its own pool. Its counts and events cover all of those pools, and
  * its `options` are those of the primary's pool.
