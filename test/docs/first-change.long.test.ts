@@ -9,7 +9,7 @@ import { PROJECT } from './compiled-blocks.js'
 import { readDocument } from './document.js'
 
 const VITEST = join(dirname(createRequire(import.meta.url).resolve('vitest/package.json')), 'vitest.mjs')
-const COPIED = ['src', join('test', 'core'), 'package.json', 'tsconfig.json', 'vitest.config.ts']
+const COPIED = ['src', join('test', 'core'), join('test', 'support'), 'package.json', 'tsconfig.json', 'vitest.config.ts']
 
 test('the new rung passes its test', async () => {
   const { newFiles } = readDocument(join(PROJECT, 'CONTRIBUTING.md'))

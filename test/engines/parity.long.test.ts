@@ -15,7 +15,8 @@ import { DEFAULTS } from '../../src/engines/sql/config.js'
 import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.js'
 import { INSTALL_TIMEOUT_MS } from '../examples/install-example.js'
 import { compiledTree } from '../support/compiled-tree.js'
-import { describeEachFlavor } from '../support/mysql-flavors.js'
+import { describeFlavor } from '../support/mysql-flavors.js'
+import { IS_NIGHTLY } from '../support/nightly.js'
 
 const TROUBLE_MS = DEFAULTS.connectTimeoutMs + 1_000
 /** These only end a test that hangs. */
@@ -160,23 +161,26 @@ function testParity({ engine, environments, start }: Subject): void {
   })
 }
 
-for (const version of DIMENSIONS.postgres) {
+/** A common production setup. Only the nightly build runs more than this one and the bare one. */
+const POOLED_AND_TRACED: Environment = { ...BARE, pooler: 'transaction', tracer: 'opentelemetry', node: 24 }
+
+for (const version of IS_NIGHTLY ? DIMENSIONS.postgres : [BARE.postgres]) {
   // The reports stay open on the replica during the stall. It would cancel them if autovacuum happened to run just before.
   const settings = { max_connections: '400', max_standby_streaming_delay: '-1' }
 
   describe(`parity, on PostgreSQL ${version}`, TEST_LIMIT, () => {
     testParity({
       engine: 'postgres',
-      environments: ENVIRONMENTS.filter(({ postgres }) => postgres === version),
+      environments: IS_NIGHTLY ? ENVIRONMENTS.filter(({ postgres }) => postgres === version) : [BARE, POOLED_AND_TRACED],
       start: () => withPostgres(version, () => startCluster({ replicas: 1, settings })),
     })
   })
 }
 
 // MySQL and MariaDB take the places of PostgreSQL's two versions. PgBouncer does not apply.
-describeEachFlavor('parity', flavor => {
+function testMysqlParity(flavor: 'mysql' | 'mariadb'): void {
   const inPlaceOf = flavor === 'mysql' ? 18 : 19
-  const others = ENVIRONMENTS.filter(each => each !== BARE && each.postgres === inPlaceOf)
+  const others = IS_NIGHTLY ? ENVIRONMENTS.filter(each => each !== BARE && each.postgres === inPlaceOf) : []
   // By default the server ends a login after ten seconds. On a busy machine, that could fail the plain pool, too.
   const settings = { max_connections: '400', connect_timeout: '120' }
 
@@ -187,4 +191,7 @@ describeEachFlavor('parity', flavor => {
       start: () => startMysqlCluster({ flavor, replicas: 1, settings }),
     })
   })
-})
+}
+
+describeFlavor('mysql', 'parity', () => testMysqlParity('mysql'))
+if (IS_NIGHTLY) describeFlavor('mariadb', 'parity', () => testMysqlParity('mariadb'))

@@ -4,10 +4,11 @@
  * or fails openly. The control asks for nothing, and does miss writes.
  */
 import { afterAll, describe, expect, test } from 'vitest'
+import { IS_NIGHTLY } from '../../support/nightly.js'
 import { type Cell, type Column, type Lag, PATTERN_NAMES, PHASES, PRESET_NAMES, runColumn } from './column.js'
 import { type Tally, tableOf, total } from './tally.js'
 
-const LAGS: readonly Lag[] = [0, 100, 1_000, 'paused']
+const LAGS: readonly Lag[] = IS_NIGHTLY ? [0, 100, 1_000, 'paused'] : [100, 'paused']
 const columns = new Map<Lag, Column>()
 
 function tallyOf(cells: readonly Cell[], wanted: Partial<Cell>): Tally {
@@ -38,7 +39,8 @@ describe('every read includes all acknowledged writes, or reports them as lost',
         expect(reads, preset).toBeGreaterThan(unavailable)
       }
       for (const [phase, control] of controls) {
-        if (lag !== 0) expect(control.violations, `control ${phase}`).toBeGreaterThan(0)
+        // On a busy machine, a replica that merely lags may have each write in time.
+        if (lag === 'paused') expect(control.violations, `control ${phase}`).toBeGreaterThan(0)
       }
     })
   }

@@ -2,13 +2,17 @@
  * Runs one story on every path and in every mode, concurrently, so that all cells pass through the same fault.
  *
  * `servers.ts`, `paths.ts` and `modes.ts` list the table's three dimensions. A new entry there runs every rule.
+ * Only the nightly build runs every combination: see `pairwise.ts`.
  */
 import { expect } from 'vitest'
 import { SECRET } from '../../support/database.js'
+import { IS_NIGHTLY } from '../../support/nightly.js'
+import { PATIENCE_MS } from '../../support/patience.js'
 import { APPLICATIONS, type ApplicationKind, type Login } from './applications.js'
 import { Barrier } from './barrier.js'
 import { Cell, type Running } from './cell.js'
 import { MODES, type ModeName } from './modes.js'
+import { isInPairwiseTable } from './pairwise.js'
 import { PATHS, type Path, type PathName } from './paths.js'
 import type { Servers } from './servers.js'
 import { type MiddlewareOptions, Site } from './site.js'
@@ -33,7 +37,7 @@ export interface TableOptions {
 export type Together = Barrier['together']
 
 /** A dozen applications share one process here, on a machine that may be busy. */
-const PATIENT = { pollTimeoutMs: 20_000, connectTimeoutMs: 30_000, idleAfterMs: 120_000 }
+const PATIENT = { pollTimeoutMs: PATIENCE_MS, connectTimeoutMs: PATIENCE_MS, idleAfterMs: 120_000 }
 /** A story that hangs is reported with its cell's name, before the test's own time limit. */
 const STORY_MS = 90_000
 
@@ -106,6 +110,7 @@ function cellsOn({ kind }: Servers, except: Exception | undefined): Pick<Cell, '
   return paths
     .flatMap(path => modes.map(mode => ({ path, mode })))
     .filter(({ path, mode }) => (PATHS[path] as Path).whyAbsent?.(mode, kind) === undefined)
+    .filter(cell => IS_NIGHTLY || isInPairwiseTable(cell, kind))
     .filter(cell => !except?.(cell))
 }
 

@@ -144,7 +144,7 @@ async function measure(site: Site, visits: readonly Visit[]): Promise<Record<'sh
   let [claimed, onReplica, onPrimary] = [0, 0, 0]
   for (let round = 0; round < ROUNDS; round++) {
     // The precondition: Tidemark has looked up the names, and sees no lag. The primary also writes WAL by itself.
-    await until(async () => (await site(['API client'])) === 1, 'a replica could serve an API client', 30_000)
+    await until(async () => (await site(['API client'])) === 1, 'a replica could serve an API client')
     const before = await count()
     claimed += await site(visits)
     const after = await count()
@@ -177,5 +177,5 @@ async function expectNoMissedWrite(origin: string): Promise<void> {
     expect(seen).toEqual(authors.map(({ id }) => expect.stringContaining(`id: ${id},`)))
     return ofVisitor === NO_ROWS
   }
-  await until(visitorMisses, 'the paused replica served a visitor', 30_000)
+  await until(visitorMisses, 'the paused replica served a visitor')
 }
