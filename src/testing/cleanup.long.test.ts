@@ -124,7 +124,7 @@ describe('a process with an open cluster removes it when it ends', () => {
 
   test('by SIGINT during the start of the cluster', async () => {
     const child = run('await startCluster()')
-    await expect.poll(() => servers().length, { timeout: 10_000 }).toBeGreaterThan(0)
+    await expect.poll(() => servers().length).toBeGreaterThan(0)
     await end(child, 'SIGINT')
     await expect.poll(servers).toEqual([])
     expectNothingLeft()

@@ -97,7 +97,7 @@ test('writes that do not arrive are reported, although every server and subscrip
     `${eu}: the latest writes from the region of ${hostOf('us', 'primary')} have not arrived after several seconds`,
   ])
   await locking.query('ROLLBACK')
-  await expect.poll(() => found(...all), { timeout: 20_000 }).toEqual([])
+  await expect.poll(() => found(...all)).toEqual([])
 })
 
 test('tables that users may edit in three regions need a rule which version wins', async () => {
@@ -130,7 +130,7 @@ test('a disabled subscription is reported, also with the servers of one region',
   expect(await found(...urls('eu'))).toEqual([`${eu}: the subscription from_us is disabled`])
   expect((await cli.run(['status', ...urls('eu')])).stdout).toMatch(/\nReads may miss writes: see above\.\n$/)
   await sql('eu', 'ALTER SUBSCRIPTION from_us ENABLE')
-  await expect.poll(() => found(...urls('eu')), { timeout: 20_000 }).toEqual([])
+  await expect.poll(() => found(...urls('eu'))).toEqual([])
 })
 
 test('a duplicate key that stops a subscription is reported, with the number of errors', async () => {
@@ -140,10 +140,10 @@ test('a duplicate key that stops a subscription is reported, with the number of 
   await sql('us', 'INSERT INTO photos VALUES (1)')
   await regions.heal()
   const stopped = [expect.stringMatching(`${eu}: the subscription from_us is stalled, after \\d+ errors`)]
-  await expect.poll(() => found(...urls('eu')), { timeout: 30_000 }).toEqual(stopped)
+  await expect.poll(() => found(...urls('eu'))).toEqual(stopped)
   await sql('eu', 'DELETE FROM photos')
   await sql('us', 'DELETE FROM photos')
-  await expect.poll(() => found(...urls('eu'), ...urls('us')), { timeout: 30_000 }).toEqual([])
+  await expect.poll(() => found(...urls('eu'), ...urls('us'))).toEqual([])
 }, 90_000)
 
 test('a standby that stops the replication to other regions is reported', async () => {
@@ -153,7 +153,7 @@ test('a standby that stops the replication to other regions is reported', async 
     `${us}: synchronized_standby_slots lists the slot replica_1, but no standby uses it`,
   ])
   await regions.cluster('us').start('replica-1')
-  await expect.poll(() => found(urls('us')[0]!), { timeout: 20_000 }).toEqual([])
+  await expect.poll(() => found(urls('us')[0]!)).toEqual([])
 })
 
 test('a missing subscription is reported, and one that lacks tidemark_regions', async () => {

@@ -351,7 +351,7 @@ describe('tidemark status', () => {
     const client = new pg.Client(cluster.url('primary'))
     await client.connect()
     const count = `select count(*)::int as left from pg_stat_activity where application_name like 'tidemark%'`
-    await expect.poll(async () => (await client.query(count)).rows, { timeout: 15_000 }).toEqual([{ left: 0 }])
+    await expect.poll(async () => (await client.query(count)).rows).toEqual([{ left: 0 }])
     await client.end()
   })
 })

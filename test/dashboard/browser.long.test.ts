@@ -110,8 +110,8 @@ describe.skipIf(chromiumMissing !== undefined)(`in Chromium${title}`, () => {
         .session()
         .query('INSERT INTO notes VALUES (0)')
         .then(() => text(selector))
-    await expect.poll(afterWrite('[data-node=replica-2]'), { timeout: 30_000 }).toContain('out of sync, because it lags')
-    await expect.poll(afterWrite('#numbers'), { timeout: 30_000 }).toMatch(/skipped a replica\s+[1-9]/)
+    await expect.poll(afterWrite('[data-node=replica-2]')).toContain('out of sync, because it lags')
+    await expect.poll(afterWrite('#numbers')).toMatch(/skipped a replica\s+[1-9]/)
     expect(wrong).toEqual([])
   })
 
@@ -128,9 +128,7 @@ describe.skipIf(chromiumMissing !== undefined)(`in Chromium${title}`, () => {
     for (let i = 0; i < 3; i++) await db.session().query('SELECT id AS hidden_name FROM notes /* tidemark: primary */')
     await db.pool.query('SELECT 1 AS hidden_name')
     await open()
-    await expect
-      .poll(() => text('#reasons tbody'), { timeout: 10_000 })
-      .toMatch(/requested: a hint.*\s+3\s+[\d.]+ %\s+no-session/)
+    await expect.poll(() => text('#reasons tbody')).toMatch(/requested: a hint.*\s+3\s+[\d.]+ %\s+no-session/)
     expect(await page.locator('#reasons meter').count()).toBe(2)
     const state = await page.evaluate<string>(
       "new Promise(resolve => new EventSource('events').addEventListener('state', event => resolve(event.data)))",
@@ -145,14 +143,14 @@ describe.skipIf(chromiumMissing !== undefined)(`in Chromium${title}`, () => {
     const reads = async () => Number((await text('#rungs tbody')).match(/replica\s+([\d,]+)/)?.[1]?.replace(',', '') ?? 0)
     const before = await reads()
     for (let i = 0; i < 20; i++) await db.session().query('SELECT 1')
-    await expect.poll(reads, { timeout: 10_000 }).toBe(before + 20)
+    await expect.poll(reads).toBe(before + 20)
     db.session('made up')
-    await expect.poll(() => text('#rejected'), { timeout: 10_000 }).toContain('malformed')
+    await expect.poll(() => text('#rejected')).toContain('malformed')
     publish('tidemark:warning', () => ({ db: db.name, message: HOSTILE }))
-    await expect.poll(() => text('#warnings'), { timeout: 10_000 }).toContain(HOSTILE)
+    await expect.poll(() => text('#warnings')).toContain(HOSTILE)
     const position = '7725432731323357623/1@29138512'
     publish('tidemark:possibly-lost', () => ({ db: db.name, position, verdict: 'possibly-lost', lineage: undefined }))
-    await expect.poll(() => text('#lost'), { timeout: 10_000 }).toContain('0/1BC9E50, timeline 1: possibly-lost')
+    await expect.poll(() => text('#lost')).toContain('0/1BC9E50, timeline 1: possibly-lost')
     await cluster.pause('replica-2')
     try {
       await db.session().query('INSERT INTO notes VALUES (1)')
@@ -214,9 +212,9 @@ describe.skipIf(chromiumMissing !== undefined)(`in Chromium${title}`, () => {
     await far.locator('.problem').waitFor()
     expect(await far.innerText()).toContain('still on timeline 1, while the primary is on 2')
     const shown = page.locator('.node[data-role=primary][data-state=ok]')
-    await expect.poll(() => shown.count(), { timeout: 10_000 }).toBe(1)
+    await expect.poll(() => shown.count()).toBe(1)
     expect(await shown.innerText()).toContain(HOSTILE)
-    await expect.poll(() => text('#numbers'), { timeout: 10_000 }).toMatch(/failovers\s+1/)
+    await expect.poll(() => text('#numbers')).toMatch(/failovers\s+1/)
     expect(wrong).toEqual([])
   })
 })

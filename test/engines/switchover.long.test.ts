@@ -12,7 +12,7 @@ import { ORDERS, type OrdersDb, PATIENT_MS, PacedOrders } from '../support/paced
 const PATIENT = { failoverWaitMs: PATIENT_MS }
 
 const hasWaiters = (db: Pick<OrdersDb, 'stats'>, count: number) =>
-  until(() => (db.stats().failoverWaits?.waiting ?? 0) >= count, `${count} requests wait`, 30_000)
+  until(() => (db.stats().failoverWaits?.waiting ?? 0) >= count, `${count} requests wait`)
 
 describe('PostgreSQL', () => {
   let cluster: Cluster

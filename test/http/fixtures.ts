@@ -212,8 +212,3 @@ export async function warningsDuring(
   }
   return heard
 }
-
-/** Polls; fails by the test's own time-out. */
-export async function until(condition: () => boolean): Promise<void> {
-  while (!condition()) await new Promise(resolve => setImmediate(resolve))
-}

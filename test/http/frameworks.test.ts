@@ -3,9 +3,10 @@ import { request } from 'node:http'
 import { afterEach, describe, expect, test } from 'vitest'
 import { memoryTokenStore } from '../../src/core/session/token-store.js'
 import type { ExchangeOptions } from '../../src/http/exchange.js'
+import { until } from '../support/until.js'
 import type { RunningApp } from './apps/app.js'
 import { APPS } from './apps/index.js'
-import { cookieOf, type HttpResponse, Jar, OneSlotJar, send, TestDatabase, until, warningsDuring } from './fixtures.js'
+import { cookieOf, type HttpResponse, Jar, OneSlotJar, send, TestDatabase, warningsDuring } from './fixtures.js'
 
 describe.each(APPS)('%s', (name, start) => {
   const apps: RunningApp[] = []
@@ -104,7 +105,7 @@ describe.each(APPS)('%s', (name, start) => {
       const answer = await send(origin, 'GET', '/late')
       expect(answer.body).toBe('one,two')
       expect(answer.all('set-cookie')).toEqual([])
-      await until(() => heard.length > 0)
+      await until(() => heard.length > 0, 'the warning is logged')
     })
     expect(warnings.map(warning => warning.message)).toEqual([expect.stringContaining('after the headers')])
   })
@@ -133,7 +134,7 @@ describe.each(APPS)('%s', (name, start) => {
       outgoing.end()
       await written.opened
       outgoing.destroy()
-      await until(() => heard.length > 0)
+      await until(() => heard.length > 0, 'the warning is logged')
       release.open()
       expect((await send(origin, 'GET', '/session')).status).toBe(200)
     })

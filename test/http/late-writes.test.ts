@@ -7,8 +7,9 @@ import { memoryTokenStore } from '../../src/core/session/token-store.js'
 import { EMPTY_HISTORY } from '../../src/core/token/history.js'
 import { type ExchangeOptions, tokenExchange } from '../../src/http/exchange.js'
 import { readYourWrites } from '../../src/http/node.js'
+import { until } from '../support/until.js'
 import { closing, listening, pause, running } from './apps/app.js'
-import { cookieOf, gate, isLastingLine, Jar, send, TestDatabase, until, warningsDuring } from './fixtures.js'
+import { cookieOf, gate, isLastingLine, Jar, send, TestDatabase, warningsDuring } from './fixtures.js'
 
 const closers: (() => unknown)[] = []
 afterEach(async () => {
@@ -86,7 +87,7 @@ describe('the token of a response that may still write', () => {
     const exchange = tokenExchange(db, { lateWritesMs: 1 })(new Headers(), { method: 'PUT', url: '/slow?key=secret' })
     exchange.apply(new Headers(), 200, { streams: true })
     const sentAt = performance.now()
-    await until(() => performance.now() > sentAt + 1)
+    await until(() => performance.now() > sentAt + 1, 'the clock has advanced')
     const warnings = await messages(async () => void (await exchange.session.run(() => db.write())))
     expect(warnings).toEqual([expect.stringMatching(/^PUT \/slow wrote more than 1 ms after the headers .* lateWritesMs/)])
   })

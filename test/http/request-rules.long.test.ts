@@ -153,13 +153,13 @@ test('a read-only transaction that outlives its request moves to the primary', a
 })
 
 test('a ladder without the primary fails no request', async () => {
-  const { read } = await lagging({ ladder: [replica(), notReady()], pollTimeoutMs: 20_000 })
+  const { read } = await lagging({ ladder: [replica(), notReady()] })
   expect(await read('POST')).toMatchObject({ found: true, reason: 'may-write' })
   expect(await read('GET', BEARER)).toMatchObject({ found: true, reason: 'no-token' })
 })
 
 test('the precautions for a WebSocket and an expired cookie use the primary, even if the ladder omits it', async () => {
-  const { db, read } = await lagging({ ladder: [replica(), notReady()], pollTimeoutMs: 20_000 })
+  const { db, read } = await lagging({ ladder: [replica(), notReady()] })
   const cookiesOf = (response: Headers) => response.getSetCookie().map(line => line.split(';')[0])
 
   const handshake = new Headers()

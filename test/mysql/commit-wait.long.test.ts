@@ -124,12 +124,10 @@ describeEachFlavor('commit wait', flavor => {
     await query('SET SESSION wait_timeout = DEFAULT')
     const db = await open()
     await expect
-      .poll(() => statusFindings(kit.cluster.urls, [db]), { timeout: 30_000 })
+      .poll(() => statusFindings(kit.cluster.urls, [db]))
       .toMatch(/is out of sync.*\(connection \d+.*other processes find it healthy/)
     const outOfSync = () => db.wake().then(() => db.status()[1]!.outOfSync)
-    await expect
-      .poll(outOfSync, { timeout: 30_000 })
-      .toEqual({ reason: 'not-waited-for', because: expect.stringMatching(/connection \d+/) })
+    await expect.poll(outOfSync).toEqual({ reason: 'not-waited-for', because: expect.stringMatching(/connection \d+/) })
   })
 
   test.each([1, 2])('the error of a full pool of %i names held writes as its cause, if there are any', async connectionLimit => {
@@ -146,7 +144,7 @@ describeEachFlavor('commit wait', flavor => {
     expect(await refusal()).not.toHaveProperty('cause')
     await kit.cluster.pause(REPLICA)
     const held = connection.query(ADD, [++ids]).finally(() => connection.release())
-    await expect.poll(refusal, { timeout: 10_000 }).toMatchObject({
+    await expect.poll(refusal).toMatchObject({
       message: 'No connections available.',
       cause: { message: expect.stringContaining('commit wait held writes') },
     })

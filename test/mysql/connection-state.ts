@@ -72,7 +72,7 @@ export function describeConnectionState(flavor: MysqlFlavor, clusterOf: () => Cl
         result = await work()
         return tap.count(RESET) === before
       }
-      await until(hasNone, 'there is no reset', PATIENCE_MS)
+      await until(hasNone, 'there is no reset')
       return result
     }
     return { db, tap, withoutReset }
@@ -206,7 +206,7 @@ export function describeConnectionState(flavor: MysqlFlavor, clusterOf: () => Cl
       await afterPause('SELECT id FROM orders')
       return tap.count('TRANSACTION READ WRITE') > 0 && tap.count(RESET) === 0
     }
-    await until(isOnlyUnguarded, 'a read is followed by no reset', PATIENCE_MS)
+    await until(isOnlyUnguarded, 'a read is followed by no reset')
     await db.session().query("INSERT INTO orders (code) VALUES ('quiet')")
     await clusterOf().query('primary', "CREATE FUNCTION lock_it() RETURNS int DETERMINISTIC RETURN GET_LOCK('quiet', 0)")
     await clusterOf().query('primary', 'CREATE VIEW locking_it AS SELECT lock_it()')
@@ -231,7 +231,7 @@ export function describeConnectionState(flavor: MysqlFlavor, clusterOf: () => Cl
         expect(await scalar(db.session(), 'SELECT LAST_INSERT_ID()')).toBe(0)
         return tap.count('AS traces') > 0
       }
-      await until(hasFailed, 'the clearing is sent', PATIENCE_MS)
+      await until(hasFailed, 'the clearing is sent')
     })
 
     test.each(['character_set_results = ', 'session_track_state_change'])(
@@ -330,7 +330,7 @@ export function describeConnectionState(flavor: MysqlFlavor, clusterOf: () => Cl
         expect(await scalar(db.eventual, READ)).toMatch(/ 01:00:00 /)
         return db.status()[1]!.problem?.includes('Shop/Time') === true
       }
-      await until(isRefused, 'the replica is refused', PATIENCE_MS)
+      await until(isRefused, 'the replica is refused')
     })
   })
 

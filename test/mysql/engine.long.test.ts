@@ -75,7 +75,7 @@ describeEachFlavor('the engine', flavor => {
       await session.query('INSERT INTO t VALUES (?, 1), (?, 1) ON DUPLICATE KEY UPDATE v = 1', [++ids, ++ids])
       return (await scalar(session, 'SELECT ROW_COUNT()')) === 2
     }
-    return until(isKept, 'a write is followed by no reset', PATIENCE_MS)
+    return until(isKept, 'a write is followed by no reset')
   }
 
   beforeAll(async () => {
@@ -207,7 +207,7 @@ describeEachFlavor('the engine', flavor => {
       await cluster.query('primary', 'INSERT INTO later VALUES (2)')
       const session = db.session()
       const isUndone = async () => (await session.query('UPDATE later SET id = 2')) && (await scalar(session, LEFT)) === ''
-      await until(isUndone, 'the lock is released', PATIENCE_MS)
+      await until(isUndone, 'the lock is released')
       await untilKnown(db)
       expect(await isUndone()).toBe(true)
     })
@@ -287,7 +287,7 @@ describeEachFlavor('the engine', flavor => {
         proxy.deaf ||= chunk.equals(RESET)
       }
       await db.session().query('SELECT taint()')
-      await until(() => proxy.deaf, 'the reset is sent', PATIENCE_MS)
+      await until(() => proxy.deaf, 'the reset is sent')
       let isClosed = false
       void db.close().then(() => (isClosed = true))
       await until(() => isClosed, 'it is closed', PATIENCE_MS / 2)
@@ -313,7 +313,7 @@ describeEachFlavor('the engine', flavor => {
       const waits = async () =>
         (await cluster.query(REPLICA, "SELECT 1 FROM information_schema.PROCESSLIST WHERE state LIKE 'Waiting for table%'"))
           .length > 0
-      await until(waits, 'the table is closed to readers', PATIENCE_MS)
+      await until(waits, 'the table is closed to readers')
       const reader = db.session()
       await reader.query('SELECT id FROM watched')
       expect(reader.lastOutcome).toMatchObject({ node: 'primary', reroutes: 1 })
@@ -333,9 +333,9 @@ describeEachFlavor('the engine', flavor => {
         .session()
         .query({ sql, ...(isTimed && { timeout: 300 }) }, [], { signal: abort.signal })
         .catch(error => error)
-      if (!isTimed) await until(runs, 'it runs', PATIENCE_MS).then(() => abort.abort('enough'))
+      if (!isTimed) await until(runs, 'it runs').then(() => abort.abort('enough'))
       expect(await failure).toEqual(isTimed ? expect.objectContaining({ code: 'PROTOCOL_SEQUENCE_TIMEOUT' }) : 'enough')
-      await until(async () => !(await runs()), 'it has ended', PATIENCE_MS)
+      await until(async () => !(await runs()), 'it has ended')
       expect(await scalar(db.session(), 'SELECT 1')).toBe(1)
     })
   })
@@ -343,7 +343,7 @@ describeEachFlavor('the engine', flavor => {
   describe('the configuration is checked against the servers', () => {
     test('a replica with another database serves nothing', async () => {
       const { db } = await opened({ replicas: [cluster.url(REPLICA).replace(/app$/, 'other')] })
-      await until(() => db.status()[1]!.problem?.includes('"other"') === true, 'it is refused', PATIENCE_MS)
+      await until(() => db.status()[1]!.problem?.includes('"other"') === true, 'it is refused')
       expect(await scalar(db.eventual, 'SELECT DATABASE()')).toBe('app')
     })
 
@@ -383,7 +383,7 @@ describeEachFlavor('the engine', flavor => {
     const paths = new Set<string>()
     const events = await collected('tidemark:canary', async () => {
       const canary = db.canary({ everyMs: 100, timeoutMs: PATIENCE_MS })
-      await until(() => (db.stats().canary[`replica ${REPLICA}`]?.reads ?? 0) > 1, 'the canary has run', PATIENCE_MS)
+      await until(() => (db.stats().canary[`replica ${REPLICA}`]?.reads ?? 0) > 1, 'the canary has run')
       await canary.stop()
     })
     for (const { path, violated, failed } of events) if (!violated && failed === undefined) paths.add(path)

@@ -7,7 +7,7 @@ import { type Cluster, type StartMysqlClusterOptions, startMysqlCluster } from '
 import { portOf, until, withPort } from '../support/database.js'
 import { describeEachFlavor, describeFlavor } from '../support/mysql-flavors.js'
 import { tcpProxy } from '../support/tcp-proxy.js'
-import { nodeOf, open, PATIENCE_MS, runAll, scalar, untilPrimary, untilServedBy } from './open-database.js'
+import { nodeOf, open, runAll, scalar, untilPrimary, untilServedBy } from './open-database.js'
 
 const READ = 'SELECT v FROM t WHERE id = ?'
 const WRITE = 'REPLACE INTO t VALUES (?, ?)'
@@ -44,7 +44,7 @@ describeEachFlavor('a failover', flavor => {
     expect([await scalar(lost, READ, [2]), lost.lastOutcome?.possiblyLost]).toEqual([0, true])
     expect([await scalar(lost, READ, [2]), lost.lastOutcome?.possiblyLost]).toEqual([0, false])
 
-    await until(() => problemOf(db, 'replica-2').includes('diverged'), 'the replica is refused', PATIENCE_MS)
+    await until(() => problemOf(db, 'replica-2').includes('diverged'), 'the replica is refused')
     expect(await scalar(db.eventual, READ, [2])).toBe(0)
     expect(await cluster.query('replica-2', READ, [2])).toEqual([{ v: 1 }])
 
@@ -53,7 +53,7 @@ describeEachFlavor('a failover', flavor => {
     await untilPrimary(late.db, 'replica-1')
     const reader = late.db.session(lostToken)
     expect([await scalar(reader, READ, [2]), reader.lastOutcome?.possiblyLost]).toEqual([0, true])
-    await until(() => problemOf(late.db, 'replica-2').includes('diverged'), 'the replica is refused', PATIENCE_MS)
+    await until(() => problemOf(late.db, 'replica-2').includes('diverged'), 'the replica is refused')
 
     await cluster.rejoin('replica-2')
     await lost.query(WRITE, [2, 2])
@@ -83,7 +83,6 @@ describeEachFlavor('a failover', flavor => {
           .query(WRITE, [2, 1])
           .then(Boolean, () => false),
       'it takes writes again',
-      PATIENCE_MS,
     )
     expect([await scalar(author, READ, [1]), author.lastOutcome?.possiblyLost]).toEqual([1, false])
     expect(await untilServedBy(author, 'replica-1', READ, [1])).toEqual([1])
@@ -93,7 +92,7 @@ describeEachFlavor('a failover', flavor => {
     await held.query('BEGIN')
     await held.query(WRITE, [2, 9])
     writer.target = portOf(cluster.url('replica-1'))
-    await until(() => db.authority?.primary === 'replica-1', 'the address is followed', PATIENCE_MS)
+    await until(() => db.authority?.primary === 'replica-1', 'the address is followed')
     await expect(held.query('COMMIT')).rejects.toMatchObject({ fatal: true })
     held.release()
     expect(await cluster.query('primary', READ, [2])).toEqual([{ v: 1 }])
@@ -141,7 +140,7 @@ describeEachFlavor('a server that keeps running', flavor => {
     expect(await takesWrites()).toBe(true)
     await switchTo(cluster, 'replica-1')
     writer.target = portOf(cluster.url('replica-1'))
-    await until(takesWrites, 'writes succeed again', PATIENCE_MS)
+    await until(takesWrites, 'writes succeed again')
     await moving.db.close()
 
     for (let v = 0; v < 10; v++) await cluster.query('replica-1', WRITE, [1, v])
@@ -156,7 +155,7 @@ describeEachFlavor('a server that keeps running', flavor => {
     const later = db.session()
     await later.query(WRITE, [1, 10])
     expect([await scalar(later, READ, [1]), later.lastOutcome?.node]).toEqual([10, 'replica-1'])
-    await until(() => problemOf(db, 'primary').includes('diverged'), 'the replica is refused', PATIENCE_MS)
+    await until(() => problemOf(db, 'primary').includes('diverged'), 'the replica is refused')
   })
 })
 
@@ -169,14 +168,14 @@ describeFlavor('mariadb', 'a late commit on the old primary', flavor => {
     // MariaDB lets root write on a read-only server.
     await cluster.query('primary', WRITE, [1, 1])
     await db.session().query(WRITE, [2, 1])
-    await until(() => problemOf(db, 'primary').includes('diverged'), 'the old primary is refused', PATIENCE_MS)
+    await until(() => problemOf(db, 'primary').includes('diverged'), 'the old primary is refused')
     await db.session().query(WRITE, [2, 2])
     await switchTo(cluster, 'primary')
     await untilPrimary(db, 'primary')
     await db.session().query(WRITE, [2, 3])
     await cluster.caughtUp()
     expect(await cluster.query('replica-1', 'SELECT v FROM t ORDER BY id')).toEqual([{ v: 0 }, { v: 3 }])
-    await until(() => problemOf(db, 'replica-1').includes('replication skips them'), 'it is refused', PATIENCE_MS)
+    await until(() => problemOf(db, 'replica-1').includes('replication skips them'), 'it is refused')
     expect(await scalar(db.eventual, READ, [1])).toBe(1)
   })
 })
@@ -198,7 +197,7 @@ describeFlavor('mysql', 'GTIDs', flavor => {
     await cluster.query('primary', 'UPDATE t SET v = 1 WHERE id = 2')
     const hasGap = async () =>
       /:\d+-\d+:\d+/.test((await cluster.query<{ set: string }>('replica-1', 'SELECT @@gtid_executed AS `set`'))[0]!.set)
-    await until(hasGap, 'the later write has overtaken', PATIENCE_MS)
+    await until(hasGap, 'the later write has overtaken')
     // This process sees the replica first with its gap.
     const reader = (await open(cluster)).db.session(author.token())
     expect([await scalar(reader, READ, [1]), reader.lastOutcome?.node]).toEqual([1, 'primary'])
@@ -225,7 +224,7 @@ describeFlavor('mysql', 'GTIDs', flavor => {
     )
     const inGroup = async () => {
       await runAll(cluster, 'primary', ...start)
-      await until(() => cluster.query('primary', WRITE, [2, 0]).then(Boolean, () => false), 'it takes writes', PATIENCE_MS)
+      await until(() => cluster.query('primary', WRITE, [2, 0]).then(Boolean, () => false), 'it takes writes')
       await cluster.caughtUp()
       const { db, log } = await open(cluster)
       return { author: db.session(), log }

@@ -11,8 +11,9 @@ import {
 import { primary, replica } from '../../src/index.js'
 import type { Cluster } from '../../src/testing/index.js'
 import { SECRET, until } from '../support/database.js'
+import { PATIENCE_MS } from '../support/patience.js'
 
-export const PATIENCE_MS = 30_000
+export { PATIENCE_MS }
 
 export interface Opened {
   readonly db: Tidemark
@@ -54,7 +55,7 @@ export async function scalar(session: Pick<MysqlSession, 'query'>, sql: string, 
 export async function untilServedBy(session: MysqlSession, node: string, sql: string, values?: unknown): Promise<unknown[]> {
   const shown = new Set<unknown>()
   const isServed = async () => shown.add(await scalar(session, sql, values)) && session.lastOutcome?.node === node
-  await until(isServed, `${node} serves`, PATIENCE_MS)
+  await until(isServed, `${node} serves`)
   return [...shown]
 }
 
@@ -64,7 +65,7 @@ export function untilPrimary(db: Tidemark, node: string): Promise<void> {
     await db.wake()
     return db.status().some(each => each.node === node && each.role === 'primary' && each.usable)
   }
-  return until(isUsed, `${node} is the primary`, PATIENCE_MS)
+  return until(isUsed, `${node} is the primary`)
 }
 
 export async function runAll(cluster: Cluster, node: string, ...statements: string[]): Promise<void> {

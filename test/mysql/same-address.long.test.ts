@@ -59,7 +59,7 @@ describeEachFlavor('behind one address', flavor => {
     await cluster.promote('replica-1', { repoint: false })
     gateway.target = portOf(cluster.url('replica-1'))
     gateway.cut()
-    await expect.poll(() => scalar(db.session(), 'SELECT @@port'), { timeout: 30_000 }).toBe(gateway.target)
+    await expect.poll(() => scalar(db.session(), 'SELECT @@port')).toBe(gateway.target)
     await db.session().query(WRITE, [3])
     expect(await cluster.query('replica-1', 'SELECT id FROM t WHERE id = 3')).toHaveLength(1)
   })

@@ -117,7 +117,7 @@ describeEachFlavor('tables that replicas lack', flavor => {
   test('a MEMORY table', async () => {
     await runAll(cluster, 'primary', 'CREATE TABLE hits (id int) ENGINE = MEMORY', 'INSERT INTO hits VALUES (1)')
     const { db, log } = await open(cluster)
-    await until(() => db.eventual.query('SELECT 1').then(() => log.length > 0), 'the tables are listed', PATIENCE_MS)
+    await until(() => db.eventual.query('SELECT 1').then(() => log.length > 0), 'the tables are listed')
     expect([await counted(db, 'hits'), log]).toEqual([[1, 'primary'], [expect.stringMatching(/app\.hits.*MEMORY/)]])
     expect((await problems()).map(({ found }) => found)).toContainEqual(expect.stringMatching(/MEMORY.*app\.hits/))
   })

@@ -4,6 +4,7 @@ import type { AttachedDatabase, AttachOptions } from '../../src/orm/attach/optio
 import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.js'
 import { NEVER_STUCK, SECRET } from '../support/database.js'
 import { describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
+import { PATIENCE_MS } from '../support/patience.js'
 
 export const REPLICA = 'replica-1'
 export const WHERE = 'SELECT node FROM here'
@@ -70,7 +71,7 @@ export function useServers(engine: Servers['engine'], prepare?: Prepare): Server
     options: more => ({
       replicas: [cluster.url(REPLICA)],
       secret: SECRET,
-      pollTimeoutMs: 20_000,
+      pollTimeoutMs: PATIENCE_MS,
       logger: { warn() {} },
       ...NEVER_STUCK,
       ...(engine === 'postgres' && { waitForCatalog: true }),

@@ -1,6 +1,7 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { NeedsPrimaryError, type Tidemark } from '../../src/engines/postgres/index.js'
-import { until } from '../../src/testing/until.js'
+import { until } from '../support/database.js'
+import { onReplica } from '../support/replicas.js'
 import { called, createNotes, type Setup, setUp, withClient } from './setup.js'
 
 // Where the statements of `db.pool` and of its clients really run, and what ties a client to a connection.
@@ -26,7 +27,7 @@ describe('where statements run', () => {
       expect(db.currentSession).toBe(session)
       expect(await setup.nodeOf(db.pool)).toMatch(/^replica/)
       await Promise.all([1, 2].map(async () => expect(await setup.nodeOf(db.pool)).toMatch(/^replica/)))
-      const viaCallback = await called<{ port: number }>(done => db.pool.query(WHERE, done))
+      const viaCallback = await onReplica(() => called<{ port: number }>(done => db.pool.query(WHERE, done)))
       expect(setup.nodeAt(viaCallback[0]!.port)).toMatch(/^replica/)
     })
     expect(db.currentSession).toBeUndefined()
@@ -161,7 +162,7 @@ describe('session state ties a client until it is released, and goes with it', (
     client.release()
     await setup.nothingLeased()
     const freed = async () => (await setup.plain.primary!.query(held, ['advisory'])).rows[0].n === 0
-    await until(freed, { timeoutMs: 3_000, describe: () => 'the lock was freed' })
+    await until(freed, 'the lock was freed')
   })
 
   test('LISTEN brings notifications; notices of a tied client arrive', async () => {
@@ -172,13 +173,13 @@ describe('session state ties a client until it is released, and goes with it', (
     await client.query('listen news')
     await client.query("do $$ begin raise notice 'mind'; end $$")
     await db.pool.query("notify news, 'hello'")
-    await until(() => heard.length === 2, { timeoutMs: 3_000, describe: () => `two messages had come: ${heard}` })
+    await until(() => heard.length === 2, 'two messages have come')
     expect(heard).toEqual(['notice: mind', 'news: hello'])
     client.release()
     await setup.nothingLeased()
     const listening = "select count(*)::int as n from pg_stat_activity where query = 'listen news'"
     const gone = async () => (await setup.plain.primary!.query(listening)).rows[0].n === 0
-    await until(gone, { timeoutMs: 3_000, describe: () => 'nobody listened' })
+    await until(gone, 'nobody listened')
   })
 
   test('PREPARE and EXECUTE', async () => {

@@ -23,7 +23,7 @@ let setup: Setup
 let db: Tidemark
 
 beforeAll(async () => {
-  setup = await setUp({ pollTimeoutMs: 20_000 })
+  setup = await setUp()
   db = setup.db
   await db.pool.query('create table numbers (n int primary key)')
   await db.pool.query('insert into numbers select generate_series(1, 1000)')

@@ -6,8 +6,8 @@ import { type PostgresSession, Tidemark, tidemark } from '../../src/engines/post
 import { quorum } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { freePort } from '../../src/testing/network/free-port.js'
-import { until } from '../../src/testing/until.js'
-import { warm } from '../support/database.js'
+import { until, warm } from '../support/database.js'
+import { lock } from '../support/locks.js'
 import { withClient } from './setup.js'
 
 // What libraries and applications expect of a pool besides its queries.
@@ -89,10 +89,10 @@ test('its options lead to the primary, also after a failover', async () => {
     expect(await whereOptionsLead()).toEqual({ port: new URL(own.url('primary')).port, standby: false })
     await own.kill('primary')
     await own.promote('replica-1')
-    await until(() => moving.status().some(({ node, role, usable }) => node === 'replica-1' && role === 'primary' && usable), {
-      timeoutMs: 20_000,
-      describe: () => 'the promotion was noticed',
-    })
+    await until(
+      () => moving.status().some(({ node, role, usable }) => node === 'replica-1' && role === 'primary' && usable),
+      'the promotion was noticed',
+    )
     expect(await whereOptionsLead()).toEqual({ port: new URL(own.url('replica-1')).port, standby: false })
   } finally {
     await moving.close()
@@ -138,7 +138,7 @@ test('a client emits "drain" when all its queries have ended', async () => {
       const ended: number[] = []
       for (const n of [1, 2, 3]) void client.query(`select ${n}`).then(() => ended.push(n))
       await once(client, 'drain')
-      await until(() => ended.length === 3, { timeoutMs: 3_000, describe: () => 'all had ended' })
+      await until(() => ended.length === 3, 'all had ended')
     })
   }
 })
@@ -187,11 +187,11 @@ describe('Tidemark.open: a pool at once', () => {
     try {
       const isLogged = async () =>
         (await own.session().query('select from pg_am limit 1')).rowCount === 1 && loggedLines().length > 0
-      await until(isLogged, { timeoutMs: 20_000, describe: () => 'the operator was told' })
+      await until(isLogged, 'the operator was told')
       await own.close()
       const isGone = async () =>
         (await plain.query("select from pg_stat_activity where application_name = 'closed'")).rowCount === 0
-      await until(isGone, { timeoutMs: 20_000, describe: () => 'its connections were closed' })
+      await until(isGone, 'its connections were closed')
       expect(loggedLines()).toHaveLength(1)
     } finally {
       await locking.query('rollback')
@@ -348,9 +348,10 @@ describe.each(['a plain pool', 'a session'])('in %s', kind => {
   test('end() fails unfinished statements, commits nothing, and allows a release', async () => {
     const client = await poolOf().connect()
     await client.query('begin')
-    const slow = client.query("insert into photos (title) select 'ended' from pg_sleep(0.5)")
+    const unlock = await lock({ cluster }, 'photos')
+    const slow = client.query("insert into photos (title) values ('ended')")
     const ended = Promise.allSettled([slow, client.query('commit')])
-    await (client as unknown as pg.Client).end()
+    await (client as unknown as pg.Client).end().finally(unlock)
     client.release()
     expect((await ended).map(({ status }) => status)).toEqual(['rejected', 'rejected'])
     expect((await plain.query("select from photos where title = 'ended'")).rowCount).toBe(0)
@@ -358,7 +359,7 @@ describe.each(['a plain pool', 'a session'])('in %s', kind => {
 
   test('release(true) fails a running read, and the write behind it', async () => {
     const client = await poolOf().connect()
-    const texts = ['select pg_sleep(0.5)', "insert into photos (title) values ('released')"]
+    const texts = ['select pg_sleep(3600)', "insert into photos (title) values ('released')"]
     const ended = Promise.allSettled(texts.map(text => client.query(text)))
     client.release(true)
     expect((await ended).map(({ status }) => status)).toEqual(['rejected', 'rejected'])

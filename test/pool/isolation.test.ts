@@ -2,7 +2,9 @@ import pg from 'pg'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import { type Tidemark, tidemark } from '../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { until } from '../../src/testing/until.js'
+import { until } from '../support/database.js'
+import { lock, untilBlocked } from '../support/locks.js'
+import { BEYOND_PATIENCE_MS } from '../support/patience.js'
 import { withClient } from './setup.js'
 
 // Settings, locks and temporary objects of a client last until its next statement, and no other client sees them. Each test also runs
@@ -94,14 +96,16 @@ describe.each(pools)('%s', (name, pool) => {
   })
 
   test('cancelling by the process id that a client was given ends its own query', async () => {
-    const pools = [pool(), pool(), pool()]
-    const running = pools.map(each =>
-      withClient(each, async client => {
+    await cluster.query('primary', 'create table if not exists gate (); grant select on gate to public')
+    const unlock = await lock({ cluster }, 'gate')
+    const reads = [1, 2, 3].map(n => `select 'passed' as end, count(*) from gate as gate_${n}`)
+    const running = reads.map(read =>
+      withClient(pool(), async client => {
         const { rows } = await client.query('select pg_backend_pid() as pid')
-        const slept = client.query("select 'slept' as end from pg_sleep(2)")
+        const blocked = client.query(read)
         return {
           pid: rows[0].pid as number,
-          ended: slept.then(
+          ended: blocked.then(
             result => result.rows[0].end as string,
             error => error.code as string,
           ),
@@ -109,9 +113,10 @@ describe.each(pools)('%s', (name, pool) => {
       }),
     )
     const [first, ...others] = await Promise.all(running)
+    await untilBlocked({ cluster }, reads)
     await cluster.query('primary', `select pg_cancel_backend(${first!.pid})`)
-    expect(await first!.ended).toBe('57014')
-    expect(await Promise.all(others.map(({ ended }) => ended))).toEqual(['slept', 'slept'])
+    expect(await first!.ended.finally(unlock)).toBe('57014')
+    expect(await Promise.all(others.map(({ ended }) => ended))).toEqual(['passed', 'passed'])
   })
 
   test('lastval and currval return the values of the calling client', async () => {
@@ -270,7 +275,12 @@ test('a connection that cannot be reset is closed', async () => {
       return (super.connect as (callback?: unknown) => Promise<never>)(callback)
     }
   }
-  const pool = new pg.Pool({ connectionString: cluster.url('primary'), max: 1, Client: OwnClient as never })
+  const pool = new pg.Pool({
+    connectionString: cluster.url('primary'),
+    max: 1,
+    idleTimeoutMillis: BEYOND_PATIENCE_MS,
+    Client: OwnClient as never,
+  })
   const own = await tidemark({ primary: pool, secret: 'only for tests, sixteen bytes and more', waitForCatalog: true })
   try {
     const pids = new Set<number>()
@@ -280,7 +290,7 @@ test('a connection that cannot be reset is closed', async () => {
         pids.add((await client.query('select pg_backend_pid() as pid')).rows[0].pid)
         await client.query("select set_tenant('a')")
       })
-      await until(() => pool.totalCount === 0, { timeoutMs: 5_000, describe: () => 'the connection was closed' })
+      await until(() => pool.totalCount === 0, 'the connection was closed')
     }
     expect(pids.size).toBe(3)
   } finally {

@@ -124,15 +124,11 @@ test('a lock on one view keeps no other name unknown, piles up no connections, a
   await duringLongMigration(async () => {
     db = await openDatabase(cluster, { logger: { warn: message => void warnings.push(String(message)) } })
     const lookAtView = () => db.session().query('TABLE of_big', [], { signal: AbortSignal.timeout(20) })
-    await until(
-      async () => {
-        await expect(lookAtView()).rejects.toThrow()
-        expect((await cluster.query('primary', 'SELECT pid FROM pg_locks WHERE NOT granted')).length).toBeLessThan(3)
-        return (await nodeFor('SELECT count(*) FROM notes')) === 'replica-1' && warnings.length > 0
-      },
-      'the other table is known, and the operator has been told',
-      20_000,
-    )
+    await until(async () => {
+      await expect(lookAtView()).rejects.toThrow()
+      expect((await cluster.query('primary', 'SELECT pid FROM pg_locks WHERE NOT granted')).length).toBeLessThan(3)
+      return (await nodeFor('SELECT count(*) FROM notes')) === 'replica-1' && warnings.length > 0
+    }, 'the other table is known, and the operator has been told')
   })
   expect(warnings.filter(message => message.includes('holds a lock'))).toHaveLength(1)
   await knowsTable(db, 'of_big')
@@ -147,7 +143,7 @@ test('a lock that blocks a hundred known views lets the other names be learnt ag
   await warm(db, `SELECT FROM ${[...views, 'of_notes'].join(' UNION ALL SELECT FROM ')}`)
   await duringLongMigration(async () => {
     await db.pool.query('CREATE OR REPLACE VIEW of_notes AS SELECT * FROM notes WHERE true')
-    await until(async () => (await nodeFor('TABLE of_notes')) === 'replica-1', 'the free view is known', 30_000)
+    await until(async () => (await nodeFor('TABLE of_notes')) === 'replica-1', 'the free view is known')
   })
 })
 

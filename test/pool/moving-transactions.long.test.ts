@@ -5,6 +5,7 @@ import { NeedsPrimaryError, type Tidemark } from '../../src/engines/postgres/ind
 import { primary, replica, wait } from '../../src/index.js'
 import type { Cluster } from '../../src/testing/index.js'
 import { openWaiting, until } from '../support/database.js'
+import { afterChecks } from '../support/replicas.js'
 import { withClient } from './setup.js'
 import { openFor, startTenants } from './tenants.js'
 
@@ -19,7 +20,7 @@ let db: Tidemark
 beforeAll(async () => {
   // PostgreSQL's default: the replay waits this long for a reader's locks.
   cluster = await startTenants({ max_standby_streaming_delay: '30s' })
-  db = await openWaiting(cluster, { pollTimeoutMs: 20_000, connectTimeoutMs: 20_000 })
+  db = await openWaiting(cluster, { connectTimeoutMs: 20_000 })
 }, 120_000)
 afterEach(() => cluster.resume('replica-1').then(() => cluster.caughtUp()))
 afterAll(async () => {
@@ -30,11 +31,18 @@ afterAll(async () => {
 /** A transaction that has made its settings, and has read from the replica. */
 async function begun(settings: readonly (string | pg.QueryConfig)[] = [AS_TENANT], begin = 'begin read only', on = db) {
   const session = on.session()
-  const client = await session.pool.connect()
-  onTestFinished(() => client.release())
-  for (const each of [begin, ...settings]) await client.query(each)
+  let client!: pg.PoolClient
   const notes = async () => (await client.query(NOTES)).rows
-  expect(await notes()).toEqual(ON_REPLICA)
+  onTestFinished(() => client?.release())
+
+  const { result } = await afterChecks(async () => {
+    // A client that a late check has sent to the primary stays there.
+    client?.release(true)
+    client = await session.pool.connect()
+    for (const each of [begin, ...settings]) await client.query(each)
+    return notes()
+  })
+  expect(result).toEqual(ON_REPLICA)
   return { session, client, notes }
 }
 
@@ -63,11 +71,12 @@ describe('its local settings travel', () => {
     const computed = { text: "select set_config('app.calls', $1, true)", values: [{ toPostgres: () => String(++calls) }] }
     const fromTable = "select set_config('app.tenant', (select tenant from plain), true)"
     const { client, notes } = await begun([fromTable, computed, 'set local role member'])
+    const before = calls
     await cluster.query('primary', "update plain set tenant = 'b'")
     onTestFinished(async () => void (await cluster.query('primary', "update plain set tenant = 'a'")))
     const { rows } = await client.query("select volatile(), current_setting('app.calls') as calls")
-    expect(rows[0].calls).toBe('1')
-    expect(calls).toBe(1)
+    expect(rows[0].calls).toBe(String(before))
+    expect(calls).toBe(before)
     expect(await notes()).toEqual(ON_PRIMARY)
   })
 
@@ -203,7 +212,7 @@ test('with latest, twelve migrations and a killed replica cause no error and no 
   for (let n = 1; n <= 12; n++) {
     const migrate = async () => {
       await cluster.query('primary', `alter table notes add c${n} int; alter table plain add c${n} int`)
-      await until(replayWaits, 'the replay waits for the locks of the transaction', 20_000)
+      await until(replayWaits, 'the replay waits for the locks of the transaction')
     }
     await until(() => page(migrate, `c${n}`), 'a transaction begins on the replica', 60_000)
   }

@@ -31,7 +31,7 @@ beforeAll(async () => {
   cluster = await startTenants()
   await cluster.query('primary', 'create table log (n int); grant all on log to member')
   await cluster.caughtUp()
-  const patient = { pollTimeoutMs: 20_000, connectTimeoutMs: 20_000 }
+  const patient = { connectTimeoutMs: 20_000 }
   usual = await openWaiting(cluster, { ...patient, pool: { max: 1 } })
   deferring = await openWaiting(cluster, { ...patient, deferBegin: true })
 }, 120_000)

@@ -1,7 +1,7 @@
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { type Tidemark, tidemark } from '../../src/engines/postgres/index.js'
-import { until } from '../../src/testing/until.js'
+import { until } from '../support/database.js'
 import { called, createNotes, type Setup, setUp, withClient } from './setup.js'
 
 // The behaviour of `db.pool` that an application for a plain pool expects.
@@ -251,7 +251,7 @@ describe('events, counts and the end', () => {
     const { processID } = client as unknown as { processID: number }
     expect((await client.query(PID)).rows).toEqual([{ pid: processID }])
     client.release(true)
-    await until(() => removed.includes(processID), { timeoutMs: 3_000, describe: () => '"remove" was emitted' })
+    await until(() => removed.includes(processID), '"remove" was emitted')
     expect(pool.totalCount).toBe(before - 1)
     // As many clients as the primary's pool has connections, so at least one connection is new.
     await Promise.all(Array.from({ length: 5 }, () => withClient(pool, async each => void (await each.query('begin')))))
@@ -286,13 +286,13 @@ describe('events, counts and the end', () => {
           () => true,
           () => false,
         ),
-      { timeoutMs: 3_000, describe: () => 'a query worked' },
+      'a query worked',
     )
     const errors: Error[] = []
     const listener = (error: Error) => errors.push(error)
     pool.on('error', listener)
     await terminateAll()
-    await until(() => errors.length > 0, { timeoutMs: 3_000, describe: () => '"error" was emitted' })
+    await until(() => errors.length > 0, '"error" was emitted')
     expect(errors[0]).toMatchObject({ code: '57P01' })
     await until(
       () =>
@@ -300,7 +300,7 @@ describe('events, counts and the end', () => {
           () => true,
           () => false,
         ),
-      { timeoutMs: 3_000, describe: () => 'a query worked' },
+      'a query worked',
     )
     pool.removeListener('error', listener)
   })
@@ -313,7 +313,7 @@ describe('events, counts and the end', () => {
         client.on('end', () => events.push('end'))
         await client.query('listen nothing')
         await setup.terminate((client as unknown as { processID: number }).processID)
-        await until(() => events.includes('end'), { timeoutMs: 3_000, describe: () => 'the client ended' })
+        await until(() => events.includes('end'), 'the client ended')
         expect(events.includes('error')).toBe(listening)
         // The connection's state is lost, so the client must refuse further queries.
         await expect(client.query('select 1')).rejects.toThrow('not queryable')

@@ -3,8 +3,8 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { singleReplica } from '../../src/core/routing/single-replica.js'
 import { type Tidemark, tidemark } from '../../src/engines/postgres/index.js'
 import { type Guarantee, primary, replica } from '../../src/index.js'
-import { until } from '../../src/testing/until.js'
-import { NEVER_STUCK } from '../support/database.js'
+import { NEVER_STUCK, until } from '../support/database.js'
+import { onReplica } from '../support/replicas.js'
 import { createNotes, type Setup, setUp, withClient } from './setup.js'
 
 // Writes and reads of clients from a session's pool belong to that session.
@@ -198,7 +198,7 @@ describe('what a client commits belongs to the session', () => {
         const activity = 'select wait_event from pg_stat_activity where pid = $1'
         return (await setup.plain.primary!.query(activity, [processID])).rows[0]?.wait_event === 'PgSleep'
       }
-      await until(isCommitting, { timeoutMs: 3_000, describe: () => 'the COMMIT had begun' })
+      await until(isCommitting, 'the COMMIT had begun')
       expect(session.history.uncertain).toBe(false)
       await setup.terminate(processID)
       await lost
@@ -221,7 +221,7 @@ describe('what a client commits belongs to the session', () => {
     }
     client.release()
     const bystander = db.session()
-    await bystander.query('select count(*) from notes')
+    await onReplica(() => bystander.query('select count(*) from notes'))
     expect(bystander.lastOutcome?.node).toMatch(/^replica/)
   })
 

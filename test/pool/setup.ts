@@ -4,8 +4,9 @@ import type { TidemarkConfig } from '../../src/engines/postgres/config.js'
 import { type Tidemark, tidemark } from '../../src/engines/postgres/index.js'
 import type { Outcome } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { until } from '../../src/testing/until.js'
-import { warm } from '../support/database.js'
+import { until, warm } from '../support/database.js'
+import { BEYOND_PATIENCE_MS, PATIENCE_MS } from '../support/patience.js'
+import { afterChecks } from '../support/replicas.js'
 
 export interface Setup {
   readonly cluster: Cluster
@@ -32,7 +33,8 @@ export async function setUp(config: Partial<TidemarkConfig> = {}): Promise<Setup
     primary: node('primary'),
     replicas: cluster.replicas.map(node),
     secret: 'only for tests, sixteen bytes and more',
-    pool: { max: 5 },
+    pool: { max: 5, idleTimeoutMillis: BEYOND_PATIENCE_MS },
+    pollTimeoutMs: PATIENCE_MS,
     logger: { warn: () => {} },
     ...config,
   })
@@ -47,16 +49,18 @@ export async function setUp(config: Partial<TidemarkConfig> = {}): Promise<Setup
     db,
     plain,
     nodeAt,
-    nodeOf: async queryable => nodeAt((await queryable.query('select inet_server_port() as port')).rows[0].port),
-    nothingLeased: () =>
-      until(() => leased() === 0, { timeoutMs: 3_000, describe: () => `${leased()} leased connections came back` }),
+    nodeOf: async queryable => {
+      const { result } = await afterChecks(() => queryable.query('select inet_server_port() as port'))
+      return nodeAt(result.rows[0].port)
+    },
+    nothingLeased: () => until(() => leased() === 0, 'all leased connections are back'),
     nobodyInTransaction: () => {
       const none = async () => {
         const open = "application_name = 'tidemark' and state like 'idle in transaction%'"
         return (await plain.primary!.query(`select from pg_stat_activity where ${open}`)).rowCount === 0
       }
-      // A connection that is being closed disappears within this time. A connection in a pool stays longer.
-      return until(none, { timeoutMs: 3_000, describe: () => 'no connection was left in a transaction' })
+      // A connection that is being closed disappears. One in a pool outlasts the wait.
+      return until(none, 'no connection was left in a transaction')
     },
     terminate: async processId => void (await plain.primary!.query('select pg_terminate_backend($1)', [processId])),
     close: async () => {
@@ -107,7 +111,7 @@ export async function knowsTable(db: Tidemark, table: string): Promise<void> {
     await session.query(`select count(*) from ${table}`)
     return session.lastOutcome?.node !== 'primary'
   }
-  await until(isReadFromReplica, { timeoutMs: 10_000, describe: () => `${table} was read from a replica` })
+  await until(isReadFromReplica, `${table} was read from a replica`)
 }
 
 /** The nodes that served the reads which Tidemark routed while `work` ran. */

@@ -3,6 +3,7 @@ import { onTestFinished } from 'vitest'
 import type { Tidemark, TidemarkConfig } from '../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { openDatabase } from '../support/database.js'
+import { PATIENCE_MS } from '../support/patience.js'
 
 export async function startTenants(settings: Record<string, string> = {}): Promise<Cluster> {
   const cluster = await startCluster({ replicas: 1, settings: { autovacuum: 'off', ...settings } })
@@ -24,7 +25,7 @@ export async function startTenants(settings: Record<string, string> = {}): Promi
 
 /** A database for one test. It takes a slow server for a well one, and waits for the catalog. */
 export async function openFor(cluster: Cluster, config: Partial<TidemarkConfig> = {}): Promise<Tidemark> {
-  const db = await openDatabase(cluster, { waitForCatalog: true, pollTimeoutMs: 20_000, connectTimeoutMs: 20_000, ...config })
+  const db = await openDatabase(cluster, { waitForCatalog: true, connectTimeoutMs: PATIENCE_MS, ...config })
   onTestFinished(() => db.close())
   return db
 }

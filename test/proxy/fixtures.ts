@@ -2,8 +2,9 @@
 import pg from 'pg'
 import { expect, onTestFinished } from 'vitest'
 import { openProxy, type ProxyOptions } from '../../src/proxy/open-proxy.js'
+import { PATIENCE_MS } from '../support/patience.js'
 
-const PATIENT = { pollTimeoutMs: 20_000, connectTimeoutMs: 20_000, loginTimeoutMs: 60_000 }
+const PATIENT = { pollTimeoutMs: PATIENCE_MS, connectTimeoutMs: PATIENCE_MS, loginTimeoutMs: 60_000 }
 
 export const changed = (url: string, parts: Partial<Record<'username' | 'password' | 'pathname' | 'port', string | number>>) =>
   Object.assign(new URL(url), parts).href

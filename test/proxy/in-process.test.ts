@@ -36,7 +36,7 @@ test.each(['latest', 'commit-wait'] as const)('with %s, a replica serves until i
   expect(other.db.status().map(({ role }) => role)).toEqual(['primary', 'replica'])
   if (guarantee === 'latest') return
   const outOfSync = () => writer.query('insert into notes default values').then(() => one.db.status()[1]!.outOfSync?.reason)
-  await expect.poll(outOfSync, { timeout: 30_000 }).toBe('lagging')
+  await expect.poll(outOfSync).toBe('lagging')
 })
 
 test("the URL keeps the options of the primary's sessions, and drops those of the way there", async () => {

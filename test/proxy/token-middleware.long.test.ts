@@ -10,6 +10,7 @@ import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { LOGINS, NO_LOGINS } from '../http/credential-names.js'
 import { isLastingLine, TestDatabase } from '../http/fixtures.js'
 import { pgBouncerMissing, pgBouncerTracksParameters, type Settings, startPgBouncer } from '../support/pgbouncer.js'
+import { whilePaused } from '../support/replicas.js'
 import { keepFlushing } from './flushing.js'
 import { RawClient } from './raw-client.js'
 
@@ -171,10 +172,8 @@ for (const framework of FRAMEWORKS) {
       const result = await visit(apps)
       expect(result.missed).toBe(0)
       expect(result.replicaShare).toBeGreaterThanOrEqual(0.7)
-      // A busy machine may take longer than the lag for every request of one visit.
-      let control: typeof result
-      do control = await visit(apps, { visitors: 0, losesCookies: true })
-      while (control.missed === 0)
+      const control = await whilePaused(cluster, () => visit(apps, { visitors: 0, losesCookies: true }))
+      expect(control.missed).toBeGreaterThan(0)
       console.log(`${framework.name}: ${JSON.stringify(result)}; without cookies: ${JSON.stringify(control)}`)
     })
 

@@ -1,11 +1,18 @@
+import { DATABASE_DEFAULTS } from '../../src/core/database/database-config.js'
 import { type Tidemark, type TidemarkConfig, tidemark } from '../../src/engines/postgres/index.js'
 import { fastest } from '../../src/index.js'
 import type { Cluster } from '../../src/testing/index.js'
+import { PATIENCE_MS } from './patience.js'
+
+export { until } from './until.js'
 
 export const SECRET = 'a secret that only the tests know'
 
 /** For a replica that stays paused over several tests. By default, the primary takes its reads after 30 s. */
 export const NEVER_STUCK = { ladder: [fastest({ maxLagMs: 3_600_000 })] }
+
+/** For a test that silences a server, and needs Tidemark to notice. */
+export const DEFAULT_POLL_TIMEOUT = { pollTimeoutMs: DATABASE_DEFAULTS.pollTimeoutMs }
 
 /** A database on all nodes of a test cluster, named as the cluster names them. */
 export function openDatabase(cluster: Cluster, config: Partial<TidemarkConfig> = {}): Promise<Tidemark> {
@@ -35,17 +42,10 @@ export function configOf(cluster: Cluster, config: Partial<TidemarkConfig> = {})
     secret: SECRET,
     // Tests restart and promote servers between two requests, and expect the monitor to watch meanwhile.
     idleAfterMs: 15_000,
+    // On a busy machine, a healthy server may miss the default timeout.
+    pollTimeoutMs: PATIENCE_MS,
     logger: { warn: () => {} },
     ...config,
-  }
-}
-
-/** Polls until `condition` holds; fails the test otherwise. */
-export async function until(condition: () => boolean | Promise<boolean>, what: string, timeoutMs = 10_000): Promise<void> {
-  const deadline = performance.now() + timeoutMs
-  while (!(await condition())) {
-    if (performance.now() > deadline) throw new Error(`not within ${timeoutMs} ms: ${what}`)
-    await new Promise(resolve => setTimeout(resolve, 5))
   }
 }
 

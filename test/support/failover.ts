@@ -2,11 +2,9 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import type { PostgresSession, Tidemark } from '../../src/engines/postgres/index.js'
 import type { Events } from '../../src/index.js'
+import { PATIENCE_MS } from './patience.js'
 
-/** Far beyond every budget and time-out in play: whoever has not settled by then hangs. Says nothing about speed. */
-const HANGS_MS = 15_000
-
-export async function settled<T>(work: Promise<T>, what: string, limitMs = HANGS_MS): Promise<T> {
+export async function settled<T>(work: Promise<T>, what: string, limitMs = PATIENCE_MS): Promise<T> {
   let timer: NodeJS.Timeout | undefined
   const hangs = new Promise<never>((_, reject) => {
     timer = setTimeout(() => reject(new HangError(what)), limitMs)

@@ -78,10 +78,10 @@ test.each(['replica-1', 'db-9'])('once it names %s instead, the old primary gets
   )
   await save()
   answer = next
-  await until(() => db.authority?.primary !== 'primary', 'it is heard', 20_000)
+  await until(() => db.authority?.primary !== 'primary', 'it is heard')
   expect(await failure(save())).toMatchObject({ code: 'TIDEMARK_NO_PRIMARY' })
   answer = 'primary'
-  await until(() => db.authority?.primary === 'primary', 'it is heard again', 20_000)
+  await until(() => db.authority?.primary === 'primary', 'it is heard again')
   await save()
 })
 

@@ -3,7 +3,7 @@ import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { type Clock, systemClock } from '../../../src/core/support/clock.js'
 import { type Tidemark, tidemark } from '../../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openWaiting, until } from '../../support/database.js'
+import { DEFAULT_POLL_TIMEOUT, openWaiting, until } from '../../support/database.js'
 import { failure, settled } from '../../support/failover.js'
 import { expectOwnConnectionsToEnd } from '../../support/own-connections-end.js'
 
@@ -30,6 +30,7 @@ afterEach(async () => {
 function open(nodes: readonly string[]): Promise<Tidemark> {
   return openWaiting(cluster, {
     nodes: nodes.map(name => ({ name, url: cluster.url(name) })),
+    ...DEFAULT_POLL_TIMEOUT,
     pollIntervalMs: 50,
     idleAfterMs: 200,
     pool: { application_name: NAME, idleTimeoutMillis: 50 },
@@ -110,7 +111,7 @@ describe('while the process was idle', () => {
 
   test('the same, and the only evidence comes from another process, which has missed the old primary', async () => {
     await cluster.stop('replica-2')
-    const other = await openWaiting(cluster, { pollIntervalMs: 50 })
+    const other = await openWaiting(cluster, { ...DEFAULT_POLL_TIMEOUT, pollIntervalMs: 50 })
     await cluster.freeze('primary')
     await cluster.query('replica-1', 'SELECT pg_promote()')
     await until(() => other.status()[1]!.role === 'primary' && other.status()[1]!.usable, 'it is known there')
@@ -161,7 +162,7 @@ test('a function was changed and now writes, while the process was idle: its nex
     ...systemClock,
     setTimer: ((callback, ms, options) => systemClock.setTimer(callback, ms === minute ? 500 : ms, options)) as Clock['setTimer'],
   }
-  const other = await openWaiting(cluster, { pollIntervalMs: 50, idleAfterMs: 100, clock })
+  const other = await openWaiting(cluster, { ...DEFAULT_POLL_TIMEOUT, pollIntervalMs: 50, idleAfterMs: 100, clock })
   try {
     const session = other.session()
     await session.query('SELECT note()')

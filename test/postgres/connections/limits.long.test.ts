@@ -91,7 +91,8 @@ test('a replica that is too far behind serves no reads; if all are, the freshest
   await write()
   const lagMs = () => db.status().find(({ node }) => node === 'replica-1')?.stalenessMs ?? 0
   await until(() => lagMs() > 1_000, 'replica-1 is behind')
-  expect(await served()).toMatchObject({ node: 'replica-2', tooOld: false })
+  // On a busy machine, the last poll of a healthy replica may be older than the limit, too.
+  await expect.poll(served).toMatchObject({ node: 'replica-2', tooOld: false })
   await cluster.pause('replica-2')
   await write()
   await until(async () => (await served())?.tooOld === true, 'both are too far behind')

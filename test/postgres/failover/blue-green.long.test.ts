@@ -51,7 +51,7 @@ test('the library follows when every address has moved, also one whose old conne
   await expect(db.session().query(SAVE, ['too early'])).rejects.toMatchObject({ code: 'TIDEMARK_NO_PRIMARY' })
 
   reader.move()
-  await until(hasSwitched, 'the switch is logged', 30_000)
+  await until(hasSwitched, 'the switch is logged')
   await db.session().query(SAVE, ['green'])
   expect(await green.query('primary', FIND, ['green'])).toHaveLength(1)
   // Another session has written it, so a replica without it could serve the author.
@@ -62,7 +62,7 @@ test('the library follows when every address has moved, also one whose old conne
     return author.lastOutcome!
   }
   expect([(await read()).possiblyLost, (await read()).possiblyLost]).toEqual([true, false])
-  await until(async () => (await read()).rung === 'replica', 'the new replica serves', 30_000)
+  await until(async () => (await read()).rung === 'replica', 'the new replica serves')
 })
 
 test('a write that finds the new system before the monitor does not fail', async () => {
@@ -95,19 +95,19 @@ test('an empty primary gets no more writes once the real replica is back', async
   onTestFinished(() => db.close())
   await blue.stop('replica-1')
   writer.move().cut()
-  await until(hasSwitched, 'the switch is logged', 30_000)
+  await until(hasSwitched, 'the switch is logged')
   const client = await db.background.pool.connect()
   onTestFinished(() => client.release())
   await client.on('error', () => {}).query('BEGIN')
   await client.query(SAVE, ['repaired'])
 
   await blue.start('replica-1')
-  await until(() => /the former system .* is back/.test(log.join()), 'the switch is taken back', 30_000)
+  await until(() => /the former system .* is back/.test(log.join()), 'the switch is taken back')
   await expect(client.query('COMMIT')).rejects.toThrow()
   await expect(db.session().query(SAVE, ['repaired'])).rejects.toMatchObject({ code: 'TIDEMARK_NO_PRIMARY' })
 
   await blue.promote('replica-1')
-  await until(() => /is the primary now/.test(log.join()), 'the promoted replica takes over', 30_000)
+  await until(() => /is the primary now/.test(log.join()), 'the promoted replica takes over')
   await db.session().query(SAVE, ['repaired'])
   expect(await blue.query('replica-1', FIND, ['repaired'])).toHaveLength(1)
   expect(await green.query('primary', FIND, ['repaired'])).toEqual([])

@@ -42,7 +42,7 @@ async function expectByTable(cluster: Cluster, db: Tidemark, replica: string): P
     await write()
     return (await read(db)).node === replica
   }
-  await until(servesPaused, 'the paused replica serves', 30_000)
+  await until(servesPaused, 'the paused replica serves')
   const n = await count(cluster)
   expect(await read(db)).toMatchObject({ n, node: cluster.primary, guarantee: 'latest' })
   expect(await cluster.query(replica, 'SELECT n FROM counter')).toEqual([{ n: n - 1 }])
@@ -61,15 +61,11 @@ test('without a primary a read fails or degrades, and after the failover it sees
   })
   await cluster.promote('replica-1')
   const n = await count(cluster)
-  await until(
-    async () => {
-      const served = await read(db).catch(() => undefined)
-      if (served !== undefined) expect(served).toMatchObject({ n, guarantee: 'latest' })
-      return served !== undefined
-    },
-    'the new primary is found',
-    30_000,
-  )
+  await until(async () => {
+    const served = await read(db).catch(() => undefined)
+    if (served !== undefined) expect(served).toMatchObject({ n, guarantee: 'latest' })
+    return served !== undefined
+  }, 'the new primary is found')
   await expectByTable(cluster, db, 'replica-2')
 })
 

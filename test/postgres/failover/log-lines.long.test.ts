@@ -50,7 +50,7 @@ const aMinute = () => {
     aheadMs += 100
     return aheadMs >= end
   }
-  return until(passes, 'a minute has passed', 30_000)
+  return until(passes, 'a minute has passed')
 }
 
 test('a standby is promoted by mistake', async () => {

@@ -4,7 +4,7 @@ import { afterEach, expect, test } from 'vitest'
 import type { Tidemark } from '../../../src/engines/postgres/index.js'
 import { primary } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openWaiting, portOf, until, withPort } from '../../support/database.js'
+import { DEFAULT_POLL_TIMEOUT, openWaiting, portOf, until, withPort } from '../../support/database.js'
 import { failure, settled } from '../../support/failover.js'
 import { type TcpProxy, tcpProxy } from '../../support/tcp-proxy.js'
 
@@ -107,7 +107,7 @@ test('a frozen primary is replaced: reads move on, everything else says that its
 
 test('a silent primary that was not replaced: its statements are not ended, and complete when it goes on', async () => {
   await start()
-  db = await openWaiting(cluster)
+  db = await openWaiting(cluster, DEFAULT_POLL_TIMEOUT)
   const client = await db.pool.connect()
   await client.query('BEGIN')
   await client.query(SAVE, ['in a transaction'])
@@ -127,6 +127,7 @@ for (const old of ['is frozen', 'goes on'] as const) {
     address = await tcpProxy(portOf(cluster.url('primary')))
     const url = withPort(cluster.url('primary'), address.port)
     db = await openWaiting(cluster, {
+      ...DEFAULT_POLL_TIMEOUT,
       nodes: [
         { name: 'address', url },
         { name: 'replica-2', url: cluster.url('replica-2') },

@@ -29,11 +29,11 @@ const isWell = () => survivor.status().every(({ usable }) => usable)
 async function whileStopped(work: (folder: string) => void): Promise<void> {
   const rows = await Promise.all(cluster.nodes.map(node => cluster.query(node, 'SHOW data_directory')))
   for (const node of cluster.nodes) await cluster.stop(node)
-  await until(() => survivor.status().every(({ usable }) => !usable), 'the servers are missed', 30_000)
+  await until(() => survivor.status().every(({ usable }) => !usable), 'the servers are missed')
   for (const [row] of rows) work(row!.data_directory as string)
   for (const node of cluster.nodes) await cluster.start(node)
   await cluster.caughtUp()
-  await until(isWell, 'the servers are back', 30_000)
+  await until(isWell, 'the servers are back')
 }
 
 beforeAll(async () => {
@@ -72,7 +72,7 @@ test.each(['a new', 'a running'])('%s process reports the loss once, and then us
   expect(await read(first, 'lost')).toEqual([0, true])
   const next = db.session(first.token())
   expect(await read(next, 'lost')).toEqual([0, false])
-  await until(async () => (await read(next, 'lost')) && next.lastOutcome!.rung === 'replica', 'the replica serves', 30_000)
+  await until(async () => (await read(next, 'lost')) && next.lastOutcome!.rung === 'replica', 'the replica serves')
 })
 
 test("with lostWrites: 'error' one read fails, also after a new write", async () => {

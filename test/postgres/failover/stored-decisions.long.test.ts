@@ -94,7 +94,7 @@ test("an older release's decision becomes readable at once, and goes when every 
   expect(await objects()).toEqual([DECISION + 3])
   await as('backup', client => client.query(`SELECT lo_get(${DECISION + 3})`))
   await cluster.start('replica-1')
-  await until(async () => (await objects()).length === 0, 'the object is removed', 30_000)
+  await until(async () => (await objects()).length === 0, 'the object is removed')
   expect(await stored()).toEqual({ number: 3, renumberedIds: [] })
 })
 

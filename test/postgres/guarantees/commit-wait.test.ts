@@ -34,7 +34,7 @@ let ids = 0
 let names = 0
 
 function open(config: Partial<TidemarkConfig> = {}): Promise<Tidemark> {
-  const own = { guarantee: 'commit-wait', commitWaitMs: BOUND_MS, secret: undefined, pollTimeoutMs: 20_000 } as const
+  const own = { guarantee: 'commit-wait', commitWaitMs: BOUND_MS, secret: undefined } as const
   return openWaiting(cluster, { ...own, name: `commit wait ${names++}`, ...config })
 }
 
@@ -308,12 +308,10 @@ test('db.status() and tidemark status name the connection that keeps a replica o
   await other.connect()
   const both = [await openForTest({}), { wake: async () => void (await other.query('SELECT 1')) }] as const
   await expect
-    .poll(() => statusFindings(cluster.urls, both), { timeout: 30_000 })
+    .poll(() => statusFindings(cluster.urls, both))
     .toMatch(/is out of sync.*\(backend \d+.*other processes find it healthy/)
   const outOfSync = () => Promise.all(both.map(db => db.wake())).then(() => both[0].status()[1]!.outOfSync)
-  await expect
-    .poll(outOfSync, { timeout: 30_000 })
-    .toEqual({ reason: 'not-waited-for', because: expect.stringMatching(/backend \d+/) })
+  await expect.poll(outOfSync).toEqual({ reason: 'not-waited-for', because: expect.stringMatching(/backend \d+/) })
 })
 
 test.each([1, 2])('the time-out of a pool of %i keeps its message, and names held writes as its cause', async max => {

@@ -87,21 +87,17 @@ const countOf = async (from: Pick<pg.Pool, 'query'>, table: string): Promise<num
 
 /** Pauses the replica at a point from which it serves `tables` although another table has changed. */
 async function pauseWithMarks(db: Tidemark, ...tables: string[]): Promise<void> {
-  await until(
-    async () => {
-      await cluster.resume('replica-1')
-      // A commit flushes the log. Without one the replica would wait for the next flush.
-      await outsider.query('INSERT INTO busy VALUES (1)')
-      await cluster.caughtUp()
-      await cluster.pause('replica-1')
-      await outsider.query('INSERT INTO busy VALUES (1)')
-      let served = 0
-      for (const table of tables) served += await countOf(db.pool, table).then(() => Number(last?.node === 'replica-1'))
-      return served === tables.length
-    },
-    'the paused replica serves reads of unchanged tables',
-    30_000,
-  )
+  await until(async () => {
+    await cluster.resume('replica-1')
+    // A commit flushes the log. Without one the replica would wait for the next flush.
+    await outsider.query('INSERT INTO busy VALUES (1)')
+    await cluster.caughtUp()
+    await cluster.pause('replica-1')
+    await outsider.query('INSERT INTO busy VALUES (1)')
+    let served = 0
+    for (const table of tables) served += await countOf(db.pool, table).then(() => Number(last?.node === 'replica-1'))
+    return served === tables.length
+  }, 'the paused replica serves reads of unchanged tables')
 }
 
 /** The read shows what the primary has. The control shows that the replica would not have. */
@@ -235,17 +231,13 @@ describe('the right', () => {
   test('may be missing: then reads wait for all commits, and one line says what to do', async () => {
     const { db, warnings } = await open('stranger')
     const applied = () => parseLsn(db.status().find(({ node }) => node === 'replica-1')!.applied ?? '0/0')
-    await until(
-      async () => {
-        await outsider.query('INSERT INTO busy VALUES (1)')
-        const { at } = (await outsider.query('SELECT pg_current_wal_flush_lsn() AS at')).rows[0]
-        // The ladder does not wait. So it is not enough that the replica has the commit: a poll must have seen that.
-        await until(() => db.wake().then(() => applied() >= parseLsn(at)), 'the replica is known to have the commit', 20_000)
-        return countOf(db.pool, 'busy').then(() => last?.node === 'replica-1')
-      },
-      'the replica serves',
-      30_000,
-    )
+    await until(async () => {
+      await outsider.query('INSERT INTO busy VALUES (1)')
+      const { at } = (await outsider.query('SELECT pg_current_wal_flush_lsn() AS at')).rows[0]
+      // The ladder does not wait. So it is not enough that the replica has the commit: a poll must have seen that.
+      await until(() => db.wake().then(() => applied() >= parseLsn(at)), 'the replica is known to have the commit')
+      return countOf(db.pool, 'busy').then(() => last?.node === 'replica-1')
+    }, 'the replica serves')
     await cluster.pause('replica-1')
     await outsider.query('INSERT INTO busy VALUES (1)')
     await expectCurrent(db, 'busy')

@@ -47,7 +47,7 @@ async function connect(): Promise<pg.Client> {
 }
 
 async function open(config: Partial<TidemarkConfig> = {}) {
-  const db = await openDatabase(cluster, { guarantee: 'latest', secret: undefined, pollTimeoutMs: 20_000, ...config })
+  const db = await openDatabase(cluster, { guarantee: 'latest', secret: undefined, ...config })
   await warm(db, READ)
   const outcomes: Outcome[] = []
   const note = (outcome: unknown) => outcomes.push(outcome as Outcome)

@@ -101,7 +101,7 @@ export class Promotion {
     const { unavailable } = tally
     await work()
     if (tally.unavailable === unavailable) return
-    await until(() => hasPrimary(here) && hasPrimary(there), 'both routers know a primary', 30_000)
+    await until(() => hasPrimary(here) && hasPrimary(there), 'both routers know a primary')
     // Before the next write: what was acknowledged has to be there, or to be reported.
     await workload.read(tally)
   }
@@ -111,7 +111,7 @@ export class Promotion {
   }
 
   async #everyoneHas(stage: Stage): Promise<void> {
-    await until(() => this.#finished[stage] === this.#workloads, `every workload is through the stage "${stage}"`, 30_000)
+    await until(() => this.#finished[stage] === this.#workloads, `every workload is through the stage "${stage}"`)
   }
 }
 
@@ -122,7 +122,7 @@ export function isPromoted(db: Tidemark): boolean {
 
 /** Waits until `condition` holds for all routers. If it does not, the error shows what the late routers know. */
 export async function untilEveryRouter(databases: readonly Tidemark[], condition: (db: Tidemark) => boolean, what: string) {
-  await until(() => databases.every(condition), `every router ${what}`, 30_000).catch((error: Error) => {
+  await until(() => databases.every(condition), `every router ${what}`).catch((error: Error) => {
     const late = databases.filter(db => !condition(db)).map(db => db.status())
     throw new Error(`${error.message}. The late routers know: ${inspect(late)}`)
   })

@@ -72,8 +72,7 @@ async function writeAndRead(db: Tidemark): Promise<string | undefined> {
   return session.lastOutcome?.node
 }
 
-const replicaServes = (db: Tidemark) =>
-  until(async () => (await writeAndRead(db)) === db.status()[1]!.node, 'the replica serves', 20_000)
+const replicaServes = (db: Tidemark) => until(async () => (await writeAndRead(db)) === db.status()[1]!.node, 'the replica serves')
 
 describe('addresses', () => {
   test("the application's pools may have a separate password", async () => {

@@ -20,7 +20,7 @@ import { grantsFor } from '../../../src/engines/postgres/server/grants.js'
 import { tokenExchange } from '../../../src/http/index.js'
 import type { Events } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openWaiting, portOf, until } from '../../support/database.js'
+import { DEFAULT_POLL_TIMEOUT, openWaiting, portOf, until } from '../../support/database.js'
 import { failure } from '../../support/failover.js'
 import { type PgBouncer, pgBouncerMissing, type Settings, startPgBouncer } from '../../support/pgbouncer.js'
 import { tlsMissing, tlsOnly } from '../../support/tls-only.js'
@@ -392,7 +392,7 @@ describe.skipIf(pgBouncerMissing !== undefined)(name, () => {
   })
 
   test('the server of a pooler is down: its reads go to other servers, and later it is used again', async () => {
-    await open()
+    await open(DEFAULT_POLL_TIMEOUT)
     const server = async () => {
       const session = db.session(undefined, { ladder: [singleReplica('replica-1', 0)[0]!, ...DEFAULT_LADDER] })
       await latest(session, 'nobody')
@@ -410,7 +410,7 @@ describe.skipIf(pgBouncerMissing !== undefined)(name, () => {
     await underWay
     for (let n = 0; n < 100; n++) expect(await server()).not.toBe('replica-1')
     await cluster.start('replica-1')
-    await until(async () => (await server()) === 'replica-1', 'replica-1 serves again', 30_000)
+    await until(async () => (await server()) === 'replica-1', 'replica-1 serves again')
   })
 
   test.each([

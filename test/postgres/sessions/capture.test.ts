@@ -6,7 +6,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { type PostgresSession, parseLsn, type Tidemark } from '../../../src/engines/postgres/index.js'
 import { replica, wait } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openWaiting, portOf, until, withPort } from '../../support/database.js'
+import { DEFAULT_POLL_TIMEOUT, openWaiting, portOf, until, withPort } from '../../support/database.js'
 import { tcpProxy } from '../../support/tcp-proxy.js'
 
 let cluster: Cluster
@@ -151,6 +151,7 @@ describe('when the answer is lost', () => {
       const author = `lost answer ${name}`
       const proxy = await tcpProxy(portOf(cluster.url('primary')))
       const through = await openWaiting(cluster, {
+        ...DEFAULT_POLL_TIMEOUT,
         nodes: [
           { name: 'primary', url: withPort(cluster.url('primary'), proxy.port) },
           { name: REPLICA, url: cluster.url(REPLICA) },

@@ -73,7 +73,7 @@ test('control: without a store, the second device that carries an older token mi
     for (const replica of cluster.replicas) await cluster.pause(replica)
     await here.session(undefined, { user }).query(SAVE, [user, 2])
     // The replicas have what its token asks for, and not the other device's write.
-    await expect.poll(async () => (await latest(there, first.token(), user)).n, { timeout: 10_000 }).toBe(1)
+    await expect.poll(async () => (await latest(there, first.token(), user)).n).toBe(1)
   })
 })
 

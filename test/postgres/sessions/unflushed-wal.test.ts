@@ -79,7 +79,7 @@ describe.each(['replica', 'logical'])('with wal_level = %s', level => {
     const { rowCount } = await outsider.query('TABLE items')
     const isOnReplica = async () =>
       (await session.query('TABLE items')).rowCount === rowCount && session.lastOutcome?.node === 'replica-1'
-    await until(isOnReplica, 'the replica shows the write', 20_000)
+    await until(isOnReplica, 'the replica shows the write')
   })
 
   if (level === 'logical') {
@@ -100,6 +100,6 @@ describe.each(['replica', 'logical'])('with wal_level = %s', level => {
     const db = await openForTest({ guarantee: 'latest', logger: { warn: line => log.push(line) } })
     await outsider.query(ADD_ASYNCHRONOUSLY)
     expect((await db.pool.query('TABLE items')).rowCount).toBe((await outsider.query('TABLE items')).rowCount)
-    await until(() => log.some(line => /does not flush.*permission denied/.test(line)), 'the warning', 20_000)
+    await until(() => log.some(line => /does not flush.*permission denied/.test(line)), 'the warning')
   })
 })

@@ -7,6 +7,7 @@ import type { Tidemark } from '../../../src/engines/postgres/index.js'
 import type { Events } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { openWaiting, until } from '../../support/database.js'
+import { onReplica } from '../../support/replicas.js'
 
 /** These functions and operators write, and have common names. One schema is only in some search paths, the other is in all. */
 const NAMESAKES = [
@@ -62,7 +63,7 @@ describe('a value that no server takes', () => {
     // PostgreSQL answers as it does when a standby cannot do something.
     expect(await codeOf(db.session().query(text, [bad]))).toBe('0A000')
     const other = db.session()
-    await other.query(text, [good])
+    await onReplica(() => other.query(text, [good]))
     expect(other.lastOutcome).toMatchObject({ node: expect.stringMatching(/^replica/), reroutes: 0 })
   })
 })
@@ -81,7 +82,7 @@ test('a cursor with such a value does not send its text to the primary for other
   expect(await codeOf(read('timezone'))).toBe('0A000')
   expect(await read('day')).toBe(3)
   const session = db.session()
-  await session.query(text, ['day'])
+  await onReplica(() => session.query(text, ['day']))
   expect(session.lastOutcome).toMatchObject({ node: expect.stringMatching(/^replica/), reroutes: 0 })
 })
 
@@ -135,7 +136,7 @@ describe('a function or an operator that writes, with a common name', () => {
 
   test('has no effect on connections whose search_path lacks its schema', async () => {
     const session = db.session()
-    expect((await session.query(EVERYDAY, ['note 7'])).rows).toEqual([{ n: '1', body: 'note 7' }])
+    expect((await onReplica(() => session.query(EVERYDAY, ['note 7']))).rows).toEqual([{ n: '1', body: 'note 7' }])
     expect(session.lastOutcome).toMatchObject({ node: expect.stringMatching(/^replica/), reroutes: 0 })
     await session.transaction(
       async transaction => {
@@ -151,7 +152,7 @@ describe('a function or an operator that writes, with a common name', () => {
     await session.query('SELECT count(*), count(DISTINCT id) FILTER (WHERE id > 1) FROM notes')
     // It takes one argument as well, and which of the two is meant depends on types.
     expect(session.lastOutcome).toMatchObject({ node: 'primary', reroutes: 0 })
-    await session.query('SELECT count(*), count(*) FILTER (WHERE id > 1) FROM notes')
+    await onReplica(() => session.query('SELECT count(*), count(*) FILTER (WHERE id > 1) FROM notes'))
     expect(session.lastOutcome).toMatchObject({ node: expect.stringMatching(/^replica/), reroutes: 0 })
   })
 

@@ -7,6 +7,7 @@ import { appliedOn, primary, replica } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { withClient } from '../../pool/setup.js'
 import { openWaiting, until } from '../../support/database.js'
+import { onReplica } from '../../support/replicas.js'
 
 let cluster: Cluster
 let db: Tidemark
@@ -81,7 +82,7 @@ describe('a name that is new to the process', () => {
 
   test('is looked up on a replica while there is no primary', async () => {
     await open({ waitForCatalog: false, nodes: [{ name: 'replica-1', url: cluster.url('replica-1') }] })
-    expect(await nodeFor('TABLE sly_view')).toBe('replica-1')
+    await onReplica(() => nodeFor('TABLE sly_view'))
   })
 })
 
@@ -120,7 +121,7 @@ describe('code that the catalog takes for harmless', () => {
     ['in a transaction', text => db.session().transaction(transaction => transaction.query(text), { readOnly: true })],
   ])('leaves nothing to the next user %s', async (_, send) => {
     await open({ pool: { max: 1 } })
-    expect(await nodeFor('SELECT sly(1)')).toBe('replica-1')
+    await onReplica(() => nodeFor('SELECT sly(1)'))
     for (const text of ['SELECT sly(1)', 'TABLE sly_view', 'SELECT 1; SELECT sly(1)']) {
       await send(text)
       await expectNothingLeft()
@@ -175,7 +176,7 @@ describe('errors', () => {
 
   test('a read that waits for a lock on a replica that is behind moves on', async () => {
     await open()
-    expect(await nodeFor('TABLE totals')).toBe('replica-1')
+    await onReplica(() => nodeFor('TABLE totals'))
     const other = new pg.Client(cluster.url('primary'))
     await other.connect()
     try {

@@ -5,7 +5,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { parseLsn, type Tidemark, tidemark } from '../../../src/engines/postgres/index.js'
 import { ConfigurationError, type Events } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openWaiting, portOf, SECRET, until, withPort } from '../../support/database.js'
+import { DEFAULT_POLL_TIMEOUT, openWaiting, portOf, SECRET, until, withPort } from '../../support/database.js'
 import { tcpProxy } from '../../support/tcp-proxy.js'
 
 let cluster: Cluster
@@ -29,7 +29,8 @@ beforeAll(async () => {
   )
   await cluster.query(
     'primary',
-    `CREATE FUNCTION slow() RETURNS int STABLE LANGUAGE sql AS 'SELECT 1 FROM (SELECT pg_sleep(2)) s, (SELECT count(*) FROM notes) n'`,
+    `CREATE TABLE naps (seconds int);
+     CREATE FUNCTION slow() RETURNS int STABLE LANGUAGE sql AS 'SELECT 1 FROM (SELECT pg_sleep(seconds) FROM naps) s, (SELECT count(*) FROM notes) n'`,
   )
   await cluster.query('primary', `CREATE ROLE limited LOGIN PASSWORD 'limited'`)
   await cluster.query('primary', `CREATE ROLE reader LOGIN PASSWORD 'reader'`)
@@ -99,21 +100,28 @@ describe('a statement that a standby refuses', () => {
   })
 })
 
+/** Starts a read that hangs on a replica. Any later attempt returns at once. */
+async function hangOnReplica(text: string) {
+  await cluster.query('primary', 'INSERT INTO naps VALUES (3600)')
+  await cluster.caughtUp()
+  const session = db.session()
+  const read = session.query(text)
+
+  let victim = ''
+  const sleepers = `SELECT FROM pg_stat_activity WHERE query LIKE '${text}%' AND wait_event = 'PgSleep'`
+  await until(async () => {
+    for (const node of cluster.replicas) if ((await cluster.query(node, sleepers)).length > 0) victim = node
+    return victim !== ''
+  }, 'the read runs on a replica')
+
+  await cluster.query('primary', 'DELETE FROM naps')
+  await cluster.caughtUp()
+  return { session, read, victim }
+}
+
 test('a read cancelled by a recovery conflict is served elsewhere', async () => {
-  const session = db.session(undefined, {})
-  const read = session.query('SELECT slow()')
+  const { read } = await hangOnReplica('SELECT slow()')
   // Removes rows that the read's snapshot may need. When the standby replays the removal, it cancels the read.
-  await until(
-    async () =>
-      (
-        await Promise.all(
-          cluster.replicas.map(node =>
-            cluster.query(node, `SELECT 1 FROM pg_stat_activity WHERE query = 'SELECT slow()' AND state = 'active'`),
-          ),
-        )
-      ).flat().length > 0,
-    'the read runs',
-  )
   await cluster.query('primary', 'DELETE FROM notes WHERE id > 1000')
   await cluster.query('primary', 'VACUUM notes')
   expect((await read).rowCount).toBeGreaterThan(-1)
@@ -138,16 +146,7 @@ test.each([
 })
 
 test('a replica breaks during a read: the read goes to another server, and the replica is used again later', async () => {
-  const session = db.session()
-  const read = session.query('SELECT slow() AS once')
-  const running = async (node: string) =>
-    (await cluster.query(node, `SELECT 1 FROM pg_stat_activity WHERE query LIKE 'SELECT slow() AS once%' AND state = 'active'`))
-      .length > 0
-  let victim = ''
-  await until(async () => {
-    for (const node of cluster.replicas) if (await running(node)) victim = node
-    return victim !== ''
-  }, 'the read runs on a replica')
+  const { session, read, victim } = await hangOnReplica('SELECT slow() AS once')
   await cluster.kill(victim)
   await read
   expect(session.lastOutcome!.node).not.toBe(victim)
@@ -159,7 +158,10 @@ test('a replica breaks during a read: the read goes to another server, and the r
 
 test('a write whose connection breaks is not sent again', async () => {
   const proxy = await tcpProxy(portOf(cluster.url('primary')))
-  const through = await openWaiting(cluster, { nodes: [{ name: 'primary', url: withPort(cluster.url('primary'), proxy.port) }] })
+  const through = await openWaiting(cluster, {
+    ...DEFAULT_POLL_TIMEOUT,
+    nodes: [{ name: 'primary', url: withPort(cluster.url('primary'), proxy.port) }],
+  })
   try {
     const session = through.session()
     proxy.onRequest = chunk => {

@@ -45,7 +45,7 @@ async function open(way: string, expected = /too long|session state/, urls = clu
 test.each(['library', 'proxy'])('%s: a replica serves long lists; other long reads are counted and logged', async way => {
   const { db, lines, query } = await open(way)
   for (const each of [LIST, CHAIN])
-    await until(async () => (await query(each)).rows[0].port === rowsOf('replica-1')[0]!.port, 'a replica serves', 30_000)
+    await until(async () => (await query(each)).rows[0].port === rowsOf('replica-1')[0]!.port, 'a replica serves')
   expect(lines).toEqual([])
   const before = db.stats().reads.onPrimary['not-understood'] ?? 0
   for (const text of UNPARSED) expect((await query({ text })).rows).toEqual(rowsOf('primary'))
@@ -64,18 +64,14 @@ test.each([
   ['proxy', /before a Sync/, { text: `${WHERE} WHERE '' <> $1`, values: ['x'.repeat(1_100_000)] }],
 ])('%s: past a size, the primary serves, and one line says %s', async (way, expected, read) => {
   const { lines, query } = await open(way, expected)
-  await until(
-    async () => (await query({ text: WHERE })).rows[0].port === rowsOf('replica-1')[0]!.port,
-    'a replica serves',
-    30_000,
-  )
+  await until(async () => (await query({ text: WHERE })).rows[0].port === rowsOf('replica-1')[0]!.port, 'a replica serves')
   expect(lines).toEqual([])
   const linesAfterRead = async () => {
     expect((await query(read)).rows).toEqual(rowsOf('primary'))
     return lines.length
   }
   // Until the read's names have been looked up, the primary serves it for that reason.
-  await until(async () => (await linesAfterRead()) > 0, 'the line', 30_000)
+  await until(async () => (await linesAfterRead()) > 0, 'the line')
   expect(await linesAfterRead()).toBe(1)
 })
 

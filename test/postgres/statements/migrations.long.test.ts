@@ -78,16 +78,12 @@ describe('what a lagging replica does not know', () => {
   test('a table', async () => {
     await whileReplicasLack('CREATE TABLE tags (body text)', async () => {
       // While the snapshot of the catalog does not know it, it goes to the primary anyway. The next one comes from there, and does.
-      await until(
-        async () => {
-          const session = db.session()
-          expect((await session.query('SELECT body FROM tags')).rows).toEqual([])
-          expect(session.lastOutcome).toMatchObject({ node: 'primary' })
-          return session.lastOutcome!.fallback === 'behind'
-        },
-        'it has been sent to a replica',
-        20_000,
-      )
+      await until(async () => {
+        const session = db.session()
+        expect((await session.query('SELECT body FROM tags')).rows).toEqual([])
+        expect(session.lastOutcome).toMatchObject({ node: 'primary' })
+        return session.lastOutcome!.fallback === 'behind'
+      }, 'it has been sent to a replica')
     })
   })
 })

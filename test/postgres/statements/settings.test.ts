@@ -72,12 +72,12 @@ async function read(db: Tidemark, text: string): Promise<{ role: string; rows: u
 /** Waits until a server of this role gives the rows of a direct connection. */
 async function servedBy(role: string, db: Tidemark, text: string): Promise<void> {
   const isRight = async () => JSON.stringify(await read(db, text)) === JSON.stringify({ role, rows: await directly(text) })
-  await until(isRight, `the ${role} gives the right rows of ${text}`, 20_000)
+  await until(isRight, `the ${role} gives the right rows of ${text}`)
 }
 
 /** Reads meanwhile, since an idle process asks no server. */
 const untilLogged = (db: Tidemark, lines: readonly string[], line: RegExp, text = PLAIN) =>
-  until(() => read(db, text).then(() => line.test(lines.join())), `${line} is logged`, 20_000)
+  until(() => read(db, text).then(() => line.test(lines.join())), `${line} is logged`)
 
 test('a replica with another built-in setting serves nothing, from the first read on', async () => {
   const { db, lines } = await open({ replicas: urlOf('replica-1', '-c timezone=Asia/Tokyo') })
@@ -120,7 +120,7 @@ test("a tenant that only the primary's pool sets is never read on the replica, a
     })
     return lines.length > 0
   }
-  await until(isLogged, 'the difference is found', 20_000)
+  await until(isLogged, 'the difference is found')
   expect(lines.join()).toContain('app.key')
   expect(lines.join()).not.toContain('hidden')
 })
@@ -132,7 +132,7 @@ test('after ALTER ROLE … SET, reads and writes both get the new tenant', async
   onTestFinished(async () => void (await cluster.query('primary', "ALTER ROLE app SET app.tenant = 'a'")))
   await servedBy('replica', db, DOCS)
   const writesAsB = async () => (await db.pool.query('UPDATE docs SET tenant = tenant RETURNING tenant')).rows[0]!.tenant === 'b'
-  await until(writesAsB, "the primary's connection is replaced", 20_000)
+  await until(writesAsB, "the primary's connection is replaced")
 })
 
 test('the primary serves a read whose setting has a computed name', async () => {

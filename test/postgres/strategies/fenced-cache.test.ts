@@ -165,11 +165,11 @@ test('a value that the primary showed while a commit still waited for its standb
     const written = author.query(SAVE, [1, 'new'], { writePolicy: quorum(2, { remoteApply: true, timeoutMs: 20_000 }) })
     // The commit record is in the log, but the write is not visible yet.
     const waits = "SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
-    await expect.poll(async () => (await sync.query('primary', waits)).length, { timeout: 10_000 }).toBe(1)
+    await expect.poll(async () => (await sync.query('primary', waits)).length).toBe(1)
     // And the router has heard how far the log is.
     const [end] = await sync.query<{ lsn: string }>('primary', 'SELECT pg_current_wal_insert_lsn()::text AS lsn')
     // At a page boundary the server's answer lies a page header further on.
-    await expect.poll(known, { timeout: 10_000 }).toBeGreaterThanOrEqual(parseLsn(end!.lsn) - 64n)
+    await expect.poll(known).toBeGreaterThanOrEqual(parseLsn(end!.lsn) - 64n)
     let mayFill = () => {}
     const held = new Promise<void>(resolve => {
       mayFill = resolve

@@ -13,6 +13,7 @@ import type { PostgresSession, Tidemark, TidemarkConfig } from '../../../src/eng
 import { systemClock } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { openWaiting, portOf, until, withPort } from '../../support/database.js'
+import { whilePaused } from '../../support/replicas.js'
 import { tcpProxy } from '../../support/tcp-proxy.js'
 
 const LATEST = 'SELECT coalesce(max(n), 0)::int AS n FROM notes WHERE author = $1'
@@ -30,15 +31,7 @@ beforeAll(async () => {
 afterAll(() => cluster?.close())
 
 /** With these replicas paused; all goes on afterwards. */
-async function paused(replicas: readonly string[], work: () => Promise<void>): Promise<void> {
-  try {
-    for (const name of replicas) await cluster.pause(name)
-    await work()
-  } finally {
-    for (const name of replicas) await cluster.resume(name)
-    await cluster.caughtUp()
-  }
-}
+const paused = (replicas: readonly string[], work: () => Promise<void>) => whilePaused(cluster, work, replicas)
 
 async function using(config: Partial<TidemarkConfig>, work: (db: Tidemark) => Promise<void>): Promise<void> {
   const db = await openWaiting(cluster, config)

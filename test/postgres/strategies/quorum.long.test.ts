@@ -7,6 +7,7 @@ import { COMMITTED, NotAppliedError } from '../../../src/core/routing/write-poli
 import type { PostgresSession, Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { openWaiting } from '../../support/database.js'
+import { whilePaused } from '../../support/replicas.js'
 
 const COUNT = 'SELECT count(*)::int AS n FROM notes WHERE author = $1'
 const SAVE = 'INSERT INTO notes (author) VALUES ($1)'
@@ -26,15 +27,7 @@ function aCluster(settings: Record<string, string>): void {
   afterAll(() => cluster?.close())
 }
 
-async function paused(replicas: readonly string[], work: () => Promise<void>): Promise<void> {
-  try {
-    for (const name of replicas) await cluster.pause(name)
-    await work()
-  } finally {
-    for (const name of replicas) await cluster.resume(name)
-    await cluster.caughtUp()
-  }
-}
+const paused = (replicas: readonly string[], work: () => Promise<void>) => whilePaused(cluster, work, replicas)
 
 async function using(config: Partial<TidemarkConfig>, work: (db: Tidemark) => Promise<void>): Promise<void> {
   const db = await openWaiting(cluster, config)

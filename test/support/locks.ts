@@ -1,10 +1,14 @@
 /** Keeps statements in flight on the primary, behind a table lock. */
 import { createConnection } from 'mysql2/promise'
 import pg from 'pg'
-import { until } from '../support/database.js'
-import type { Servers } from './table/index.js'
+import type { Cluster } from '../../src/testing/index.js'
+import { until } from './until.js'
 
-const PATIENT_MS = 30_000
+interface Servers {
+  readonly cluster: Cluster
+  /** Default: PostgreSQL. */
+  readonly engine?: 'postgres' | 'mysql'
+}
 
 /** Locks `table` on the primary. Resolves to a function that ends the lock, and may be called after a restart. */
 export async function lock({ cluster, engine }: Servers, table: string): Promise<() => Promise<unknown>> {
@@ -30,7 +34,7 @@ export async function untilBlocked(servers: Servers, statements: readonly string
     ids = await blockedIds(servers, statements)
     return !ids.includes(undefined)
   }
-  await until(areBlocked, 'the statements wait for the lock', PATIENT_MS)
+  await until(areBlocked, 'the statements wait for the lock')
   return ids
 }
 
