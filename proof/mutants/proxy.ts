@@ -2,7 +2,7 @@
 import { mutantsOf, type SourceMutant } from './mutant.js'
 
 const testIn = (file: string) => (test: string) => [`test/proxy/${file}.test.ts`, test] as const
-const routing = testIn('routing')
+const routing = testIn('routing.long')
 const rules = testIn('safety-rules.long')
 const commitWait = testIn('commit-wait.long')
 const faults = testIn('faults.long')

@@ -4,7 +4,7 @@ import { mutantsOf, type SourceMutant } from './mutant.js'
 const rule = (name: string) => ['test/http/request-rules.long.test.ts', name] as const
 const through = (adapter: string, name: string) => rule(`with a store: false ${adapter} ${name}`)
 const problem = (name: string) => ['test/http/request-problems.test.ts', name] as const
-const bound = (name: string) => ['test/http/cookie-bounds.test.ts', name] as const
+const bound = (name: string) => ['test/http/cookie-bounds.long.test.ts', name] as const
 const expired = (name: string) => bound(`an expired cookie ${name}`)
 const ANY_ORDER = bound('no order of requests, responses and expiry loses a write')
 const INNER = rule('an inner request of Fetch has the outer writes, and gives its own back')

@@ -1,6 +1,6 @@
 /**
  * Commit wait between two instances that share nothing.
- * `test/postgres/guarantees/commit-wait.test.ts` covers the behavior that all engines have in common.
+ * `test/postgres/guarantees/commit-wait.long.test.ts` covers the behavior that all engines have in common.
  */
 
 import { once } from 'node:events'
