@@ -46,7 +46,8 @@ test('no row states its default twice, and a shared option is described once', (
 
 test.each(readdirSync(FOLDER))('links of %s lead somewhere', page => {
   const { links } = readDocument(join(FOLDER, page))
-  const broken = links.filter(({ target }) => {
+  const local = links.filter(({ target }) => !target.startsWith('https:'))
+  const broken = local.filter(({ target }) => {
     const [file, anchor] = target.split('#') as [string, string?]
     const path = join(FOLDER, file === '' ? page : file)
     return !existsSync(path) || (anchor !== undefined && !readDocument(path).anchors.has(anchor))

@@ -15,6 +15,18 @@
  * Each time, this process stores a numbered *decision* on the chosen server. So other processes come to agree (rule
  * `decision`).
  *
+ * **Harder cases.**
+ *
+ * - A restarts, and B is promoted by accident in the same second. A stays if another standby still follows it. Writes may
+ *   fail until the servers have confirmed that.
+ * - A process starts while both take writes. It uses the stored decision, or else the server that standbys follow. Failing
+ *   both, it writes to neither.
+ * - A process starts while only A is reachable, or after others chose A. It rejects writes for as long as a standby knows
+ *   of a newer primary, because they would be lost.
+ * - An idle process wakes, and chooses as if it had just started. If A has restarted beside B and there is no other
+ *   evidence, it chooses B.
+ * - A second failover promotes a server that never followed B. B's writes are lost, and their sessions report that.
+ *
  * **Order of reading.**
  *
  * 1. This file, from {@link choosePrimary} down. Its input is `evidence.ts`, and its result `choice.ts`.

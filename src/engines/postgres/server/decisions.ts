@@ -10,6 +10,8 @@
  * them, and logical replication does not. No dump includes `template0`, and `DROP ROLE` removes a role's settings. A
  * table or a large object would need rights, would be dumped, and would keep its owner from being dropped.
  *
+ * There is no note until a failover, a second writable server or a manual choice. Running processes copy it to their own role.
+ *
  * Only notes of roles that may connect to this database count. So strangers on a shared server decide nothing.
  */
 import { RecentMap } from '../../../core/support/recent-map.js'
