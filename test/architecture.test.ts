@@ -118,6 +118,7 @@ const ROOMS = [
   'read',
   'write',
   'transaction',
+  'dry-run',
   'database',
 ]
 

@@ -1,6 +1,7 @@
 /** Collects the dashboard's data once a second, for all open pages together. The amount of stored data is limited. */
 
 import type { Observed, ObservedNode } from '../core/database/observed.js'
+import type { DryRunResult } from '../core/dry-run/dry-run-result.js'
 import { type Events, listen } from '../core/events/events.js'
 import { type HistogramSnapshot, quantile, recordedBetween } from '../core/events/histogram.js'
 import { PRIMARY_REASONS, type PrimaryReason } from '../core/events/primary-reason.js'
@@ -35,6 +36,8 @@ export interface State extends BudgetState {
   readonly point: Point
   readonly nodes: readonly ObservedNode[]
   readonly numbers: Readonly<Record<string, number | null>>
+  /** Absent while replicas are on. Like `reasons`, it has no SQL. */
+  readonly dryRun?: DryRunResult | undefined
   readonly rungs: readonly { readonly rung: string; readonly reads: number; readonly perSecond: number }[]
   /** Why reads ran on the primary. Counts only: the page has no authentication, so it gets no SQL. */
   readonly reasons: readonly { readonly reason: string; readonly meaning: string; readonly reads: number }[]
@@ -137,6 +140,7 @@ export class Live {
       point,
       nodes,
       numbers: this.#numbers(stats),
+      dryRun: this.#db.dryRunResult?.(),
       rungs,
       reasons: reasonsOf(stats),
       ...budgetState(this.#budget),
@@ -176,8 +180,10 @@ export class Live {
   #numbers({ reads, writes, canary, lostWrites, failovers }: Stats): State['numbers'] {
     const paths = Object.values(canary)
     const sum = (values: readonly number[]) => values.reduce((total, value) => total + value, 0)
+    const onReplicas = reads.total - sum(Object.values(reads.onPrimary)) - (reads.byRung.sessionCache ?? 0)
     return {
       reads: reads.total,
+      replicaShare: reads.total === 0 ? null : onReplicas / reads.total,
       fallbackShare: reads.total === 0 ? null : sum(Object.values(reads.fallbacks)) / reads.total,
       refused: sum(Object.values(reads.refused)),
       violations: sum(paths.map(({ violations }) => violations)),

@@ -163,6 +163,7 @@ export async function openBackend(options: BackendOptions): Promise<Backend> {
   const servers = new ServerList(database, specs, driver, connectTimeoutMs)
   const stopWatching = watchUnusedReplicas(database, unusedReplicasMs)
   const statements = new LRUCache<string, PrimaryStatements>({ max: MAX_LOGINS, memoMethod: () => new PrimaryStatements() })
+  database.dryRunHost = { isProxy: true, statements: () => [...statements.values()].flatMap(each => each.top()) }
   const failures = new Map<string, number>()
   const context: Context = {
     database,
@@ -229,6 +230,7 @@ function observed({ database, writes }: Context): Backend['db'] {
       return { ...stats, writes: { ...stats.writes, ...writes } }
     },
     status: () => database.status().map(statusOf),
+    dryRunResult: () => database.dryRunResult(),
     wake: () => database.wake(),
     explain: (token, options) => database.explain(token, options),
     get waiting() {

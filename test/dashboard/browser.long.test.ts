@@ -115,6 +115,26 @@ describe.skipIf(chromiumMissing !== undefined)(`in Chromium${title}`, () => {
     expect(wrong).toEqual([])
   })
 
+  test.each([
+    { useReplicas: true, expected: /^Reads on replicas\s+Replicas served 75 % of 100 reads\.\s*$/ },
+    { useReplicas: false, expected: /switched off.*Dry run: replicas could serve 75% of 100 reads.*25% ran outside a session/s },
+  ])('leads with the share of reads on replicas, without SQL (useReplicas: $useReplicas)', async ({ useReplicas, expected }) => {
+    await cluster.caughtUp()
+    const own = await openWaiting(cluster, { name: 'offload', useReplicas, pollTimeoutMs: 20_000 })
+    const shown = await serve(cli, own)
+    onTestFinished(() => shown.stop().then(() => own.close()))
+    await open({ viewport: { width: 390, height: 844 } })
+    await page.goto(shown.url)
+    const lead = () => page.locator('main > section:visible').first().innerText()
+    await expect.poll(lead, { timeout: 30_000 }).toContain(useReplicas ? 'No reads' : 'too few reads')
+
+    for (let i = 0; i < 75; i++) await own.session().query('SELECT id FROM notes /* tidemark: replica */')
+    for (let i = 0; i < 25; i++) await own.pool.query('SELECT id FROM notes')
+    await expect.poll(lead, { timeout: 30_000 }).toMatch(expected)
+    expect(await lead()).not.toContain('notes')
+    expect([await overflow(), wrong]).toEqual([0, []])
+  })
+
   test('hostile names are shown as text, and run no script', async () => {
     await open()
     expect(await page.locator('.node h3').allInnerTexts()).toContainEqual(expect.stringContaining(HOSTILE))

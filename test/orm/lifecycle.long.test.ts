@@ -70,6 +70,28 @@ function testAdapters(servers: Servers): void {
       return { orm, db, options }
     }
 
+    test('a dry run logs its result when the ORM closes, and begins anew when it reopens', async () => {
+      const lines: string[] = []
+      const logger = { warn() {}, info: (line: string) => lines.push(line) }
+      const login = servers.login()
+      const orm = await create({ engine, login: () => login })
+      onTestFinished(async () => void (await orm.close()))
+      await orm.attach(servers.options({ useReplicas: false, logger }))
+      expect(lines).toContainEqual(expect.stringMatching(/^Replicas are off/))
+
+      for (let reads = 0; reads < 100; reads++) await orm.query(`${WHERE} WHERE node = 'private'`)
+      await orm.close()
+      await orm.reopen()
+      await orm.query(WHERE)
+      await orm.close()
+
+      expect(lines.filter(line => line.startsWith('Dry run:'))).toEqual([
+        expect.stringContaining('ran outside a session (no-session), mostly SELECT … FROM here.'),
+        expect.stringContaining('too few reads'),
+      ])
+      expect(lines.join()).not.toContain('private')
+    })
+
     test('a closed ORM holds no connection or timer, and is attached again when it reopens', async () => {
       const clock = watchedClock()
       const login = loginOf('ada')

@@ -139,6 +139,19 @@ test('the flag keeps replicas off when the line has gone, and the proxy says so'
   await expect.poll(() => servedBy(client)).toContain('replicas are switched off')
 })
 
+test('a dry run logs its result, without values, when replicas are switched on', async () => {
+  const proxy = await startWith({ servers: 'no-replicas' }, ...cluster.nodes.map(node => urlAt(port(node), 'proxy')))
+  await expect.poll(proxy.output).toMatch(/^Replicas are off, so/m)
+  const client = await clientOf(urlAt(proxy.port, 'proxy'))
+  for (let reads = 0; reads < 100; reads++) await client.query("select 'private' from notes /* tidemark: primary */")
+
+  await proxy.reload({ servers: '' })
+  await expect
+    .poll(proxy.output)
+    .toMatch(/^Dry run: .* 0% of 100 reads with the guarantee latest.* mostly SELECT … FROM notes\./m)
+  expect(proxy.output()).not.toContain('private')
+})
+
 test('a broken file is refused, and every old value stays', async () => {
   const [primary, replica] = ['primary', 'replica-1'].map(node => urlAt(port(node), 'proxy')) as [string, string]
   const good = { servers: `${primary}\n${replica}`, users: '"ann" "pw"' }

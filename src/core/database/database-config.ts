@@ -86,7 +86,7 @@ export interface DatabaseConfig {
   /**
    * Set this to `false` for a dry run, or as an off switch. The primary then serves every read, and those that a replica
    * could have served are counted with the reason `replicas-off`. Commit wait waits only for replicas that other processes
-   * read from. Default true.
+   * read from. The logger's `info` receives the result after a minute of traffic, then hourly, and at `close()`. Default true.
    */
   readonly useReplicas?: boolean | undefined
   /**
@@ -120,7 +120,8 @@ export interface DatabaseConfig {
   readonly floodPerSecond?: number
   /**
    * Receives Tidemark's log messages: `console`, pino, or any object with `warn(message)` and, optionally, `info(message)`.
-   * Errors thrown by the logger are ignored. Default: warnings go to `process.emitWarning`, and info messages are discarded.
+   * Errors thrown by the logger are ignored. Default: warnings go to `process.emitWarning`, a dry run's result goes to the
+   * standard error, and other info messages are discarded.
    */
   readonly logger?: Logger
   /** @deprecated Use `logger: { warn }`. This function receives each warning, as `logger.warn` does. */

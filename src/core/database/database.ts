@@ -15,6 +15,8 @@ import { Monitor } from '../cluster/monitor.js'
 import { PrimarySamples } from '../cluster/primary-samples.js'
 import { WaitingRoom } from '../cluster/waiting-room.js'
 import { outOfSync } from '../commit-wait/out-of-sync.js'
+import { DryRun, type DryRunHost } from '../dry-run/dry-run.js'
+import type { DryRunResult } from '../dry-run/dry-run-result.js'
 import { OperatorLog } from '../events/operator-log.js'
 import { type Stats, StatsCollector } from '../events/stats.js'
 import type { Engine, EngineNode, Lease, NodeSpec } from '../execution/engine.js'
@@ -49,7 +51,7 @@ import { appliedByAll, Expiry } from './expiry.js'
 import { type ExplainOptions, explainNextRead } from './explain-next-read.js'
 import { followAuthority } from './follow-authority.js'
 import { describeLongWait, explainFullPool } from './full-pool.js'
-import { loggerOf } from './logger-of.js'
+import { dryRunLogOf, loggerOf } from './logger-of.js'
 import { Membership } from './membership.js'
 import { type NodeStatus, statusOf } from './node-status.js'
 import { Notices } from './notices.js'
@@ -70,6 +72,9 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   readonly clock: Clock
   /** @internal */
   readonly log: OperatorLog
+  /** @internal To be set before the start. */
+  dryRunHost: DryRunHost | undefined
+  readonly #isRemoteRegion: boolean
   readonly #codec: TokenCodec
   readonly #missSecret: (() => void) | undefined
   readonly #ignoredTokens = new IgnoredTokens(message => this.warn(message))
@@ -88,6 +93,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   readonly #decisions: Decisions
   readonly #membership: Membership<S, N>
   #usesReplicas: boolean
+  #dryRun: DryRun | undefined
   #stored: StoredPositions | undefined
   #expiry: Expiry | undefined
   #regions: Regions | undefined
@@ -103,6 +109,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     this.#engine = engine
     this.#config = config
     this.#ladder = ladder
+    this.#isRemoteRegion = isRemoteRegion
     this.#usesReplicas = config.useReplicas !== false
     this.writePolicy = writePolicy
     this.clock = clock
@@ -307,6 +314,29 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   /** Begins to count for {@link stats}, as `start` does. For an engine that runs statements before the start. */
   beginCounting(): void {
     this.#stats.open()
+    this.#beginDryRun()
+  }
+
+  /** @internal What replicas could have served, without any SQL. `undefined` while they are on. */
+  dryRunResult(): DryRunResult | undefined {
+    return this.#dryRun?.result()
+  }
+
+  #beginDryRun(): void {
+    if (this.#usesReplicas || this.#isRemoteRegion || this.#closed !== undefined) return
+    this.#dryRun ??= new DryRun({
+      cluster: this.cluster,
+      clock: this.clock,
+      log: dryRunLogOf(this.#config, this.log),
+      guarantee: this.#config.guarantee,
+      host: this.dryRunHost,
+      reads: () => this.stats().reads,
+    })
+  }
+
+  #endDryRun(): void {
+    this.#dryRun?.end()
+    this.#dryRun = undefined
   }
 
   /** The number of reads that wait for a replica to catch up. */
@@ -369,6 +399,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     await this.#membership.mergeTwins()
     await this.#authority?.start()
     this.#notices.logProblems(patient)
+    this.#dryRun?.announce()
     this.#stored?.start()
     this.#expiry?.start()
     this.#notices.start(() => this.#usesReplicas, this.#ladder)
@@ -413,6 +444,10 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     if (isOn === this.#usesReplicas) return false
     this.#usesReplicas = isOn
     void this.#inSync?.exchange()
+
+    if (isOn) this.#endDryRun()
+    else this.#beginDryRun()
+    this.#dryRun?.announce()
     return true
   }
 
@@ -449,6 +484,9 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   }
 
   async #shutDown(): Promise<void> {
+    // First, because the process may be killed while it waits for its connections.
+    this.#endDryRun()
+
     const held = this.#stored?.drain()
     if (held !== undefined) await held
 

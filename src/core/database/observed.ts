@@ -1,5 +1,6 @@
 /** The part of a database that dashboards and metrics use. It is the same for all engines. */
 
+import type { DryRunResult } from '../dry-run/dry-run-result.js'
 import type { Stats } from '../events/stats.js'
 import type { NodeStatus } from './node-status.js'
 
@@ -19,6 +20,8 @@ export interface Observed {
   /** The engine, by its name in OpenTelemetry's `db.system.name`. */
   readonly system: string
   stats(): Stats
+  /** @internal What replicas could have served, without any SQL. `undefined` while they are on. */
+  dryRunResult?(): DryRunResult | undefined
   status(): readonly ObservedNode[]
   /** Makes an idle process query its servers again. Settles when `status()` is up to date. */
   wake?(): Promise<void>

@@ -171,6 +171,18 @@ function resize() {
 
 /* ---- numbers and lists ---- */
 
+function describeOffload({ reads, replicaShare }) {
+  if (replicaShare === null) return 'No reads in this process yet.'
+  return `Replicas served ${share(replicaShare)} of ${whole.format(reads)} ${reads === 1 ? 'read' : 'reads'}.`
+}
+
+function showOffload({ numbers, dryRun }) {
+  $('#offload').dataset.state = dryRun ? 'dry-run' : 'on'
+  $('#offload small').hidden = !dryRun
+  $('#offload p').textContent = dryRun?.headline ?? describeOffload(numbers)
+  $('#offload ul').replaceChildren(...(dryRun?.details ?? []).map(detail => element('li', {}, detail)))
+}
+
 function showNumbers(state) {
   const { numbers } = state
   const shown = [
@@ -262,6 +274,7 @@ function show(state) {
   document.title = `${state.alerts.length > 0 ? '⚠ ' : ''}Tidemark ${state.name}`
   points.push(state.point)
   if (points.length > KEEP_POINTS) points = points.slice(-KEEP_POINTS)
+  showOffload(state)
   showTopology(state.nodes)
   showNumbers(state)
   showCharts(state.nodes)

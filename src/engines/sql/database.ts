@@ -3,6 +3,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import type { AuthorityStatus } from '../../core/cluster/authority.js'
 import { Database, type ExplainOptions } from '../../core/database/database.js'
+import type { DryRunResult } from '../../core/dry-run/dry-run-result.js'
 import type { PrimaryStatement } from '../../core/events/primary-statements.js'
 import type { Stats } from '../../core/events/stats.js'
 import type { Scope } from '../../core/execution/execution-context.js'
@@ -145,6 +146,7 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
     const opening = new Opening(database.clock, database.cluster, () => database.nodes)
     const tableScopes = config.scopes === 'tables'
     const statements = dialect.statements({ executor: database.executor, opening, tableScopes }, database)
+    database.dryRunHost = { isProxy: false, statements: () => statements.reasons.top() }
 
     this.#config = config
     this.#dialect = dialect
@@ -361,6 +363,11 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
    */
   reasons(): PrimaryStatement[] {
     return this.#statements.reasons.top()
+  }
+
+  /** @internal For the dashboard. */
+  dryRunResult(): DryRunResult | undefined {
+    return this.#database.dryRunResult()
   }
 
   /** The number of reads that are waiting for a replica to catch up. */

@@ -1,0 +1,103 @@
+/** Turns the statistics of a dry run into sentences, for the log and the dashboard. */
+import { type HistogramSnapshot, quantile } from '../events/histogram.js'
+import type { PrimaryReason } from '../events/primary-reason.js'
+import type { PrimaryStatement } from '../events/primary-statements.js'
+import type { Stats } from '../events/stats.js'
+import type { Guarantee } from '../token/history.js'
+import { abbreviateRead } from './abbreviate-read.js'
+import { ADVICE } from './advice.js'
+
+/** With fewer reads, the application's startup would decide the result. */
+export const MIN_READS = 100
+const MAX_REASONS = 3
+const MIN_REASON_SHARE = 0.01
+/** "Usually" means in nine samples of ten. */
+const USUALLY = 0.9
+/** No read or write waits for a replica in a dry run, so one that is behind is polled only this often. */
+const LAG_RESOLUTION_MS = 100
+
+export type ReadCounts = Pick<Stats['reads'], 'total' | 'onPrimary'>
+
+export interface DryRunFacts {
+  readonly reads: ReadCounts
+  /** Samples of the freshest replica's lag. */
+  readonly lag: HistogramSnapshot
+  /** The configured guarantee. The counts say nothing about any other. */
+  readonly guarantee: Guarantee | undefined
+  readonly isProxy: boolean
+  /** If this is empty, the result contains no SQL. */
+  readonly statements: readonly PrimaryStatement[]
+}
+
+export interface DryRunResult {
+  /** One sentence, which begins with "Dry run:". */
+  readonly headline: string
+  /** The largest reasons for reads on the primary, each with its remedy, and then the lag. */
+  readonly details: readonly string[]
+}
+
+export function dryRunResult(facts: DryRunFacts): DryRunResult {
+  const { total, onPrimary } = facts.reads
+  if (total < MIN_READS) {
+    return { headline: `Dry run: too few reads to judge (${total} of at least ${MIN_READS}).`, details: [] }
+  }
+
+  const share = percent(onPrimary['replicas-off'] ?? 0, total)
+  const headline = `Dry run: replicas could serve ${share} of ${total.toLocaleString('en')} reads with ${modeOf(facts)}.`
+  return { headline, details: [...describeReasons(facts), ...describeLag(facts)] }
+}
+
+function modeOf({ guarantee }: DryRunFacts): string {
+  if (guarantee === 'commit-wait') return 'commit wait'
+  return guarantee === 'latest' ? 'the guarantee latest' : 'sessions'
+}
+
+function describeReasons({ reads, statements, isProxy }: DryRunFacts): string[] {
+  const largestFirst = Object.entries(reads.onPrimary).sort(([, a], [, b]) => b - a)
+  const described = largestFirst.flatMap(([reason, count]) => {
+    const advice = ADVICE[reason as PrimaryReason]
+    if (advice === undefined || count < reads.total * MIN_REASON_SHARE) return []
+
+    const ofReason = statements.filter(statement => statement.reason === reason)
+    const remedy = (isProxy && advice.proxyRemedy) || advice.remedy
+    return `${percent(count, reads.total)} ${advice.finding} (${reason})${mostly(ofReason, count)}. ${remedy}`
+  })
+  return described.slice(0, MAX_REASONS)
+}
+
+/** Names the table that accounts for more than half of `reads`, if one does. */
+function mostly(statements: readonly PrimaryStatement[], reads: number): string {
+  const counts = new Map<string, number>()
+  for (const { text, count } of statements) {
+    const read = abbreviateRead(text)
+    if (read === undefined) continue
+
+    const sum = (counts.get(read) ?? 0) + count
+    if (sum > reads / 2) return `, mostly ${read}`
+    counts.set(read, sum)
+  }
+  return ''
+}
+
+function describeLag({ lag, guarantee }: DryRunFacts): string[] {
+  if (lag.count === 0) return []
+  const cost = guarantee === 'commit-wait' ? ' Once replicas are on, each commit will wait for those that keep up.' : ''
+  return [`Replication lag was ${usualLag(lag)}.${cost}`]
+}
+
+function usualLag(lag: HistogramSnapshot): string {
+  const usualMs = quantile(lag, USUALLY)!
+  if (usualMs <= LAG_RESOLUTION_MS) return `usually below about ${LAG_RESOLUTION_MS} ms, the least that a dry run can measure`
+
+  const boundMs = lag.boundsMs.find(each => each > usualMs)
+  return boundMs === undefined ? `often ${duration(usualMs)} or more` : `usually below about ${duration(boundMs)}`
+}
+
+function duration(ms: number): string {
+  return ms < 1_000 ? `${ms} ms` : `${ms / 1_000} s`
+}
+
+/** Never rounds up to 100%, which would claim every read. */
+function percent(count: number, total: number): string {
+  return `${Math.min(Math.round((100 * count) / total), count < total ? 99 : 100)}%`
+}

@@ -1,0 +1,119 @@
+/**
+ * Follows one period in which replicas are off, and logs what they could have served: a minute after the first read, then
+ * hourly, and at the end. Only a read starts the timer, so an idle process does not repeat its result.
+ *
+ * **Example.** With `useReplicas: false`, 37 of 100 reads get the reason `replicas-off`. The log says that replicas could serve
+ * 37%, and why the others would stay on the primary.
+ *
+ * **Read in this order:** `routing/replicas-off.ts`, which predicts each read, this file, and `dry-run-result.ts`.
+ */
+import type { Cluster } from '../cluster/cluster.js'
+import { listen } from '../events/events.js'
+import { Histogram } from '../events/histogram.js'
+import type { OperatorLog } from '../events/operator-log.js'
+import type { PrimaryStatement } from '../events/primary-statements.js'
+import { isReadable } from '../routing/pick-replica.js'
+import type { Clock, Timer } from '../support/clock.js'
+import type { Guarantee } from '../token/history.js'
+import { type DryRunResult, dryRunResult, MIN_READS, type ReadCounts } from './dry-run-result.js'
+
+const CHECK_AFTER_MS = 60_000
+const REPEAT_AFTER_MS = 3_600_000
+const SAMPLE_EVERY_MS = 1_000
+
+const ANNOUNCEMENT =
+  'Replicas are off, so the primary serves every read. After a minute of traffic, Tidemark logs how many they could serve.'
+
+/** What only the SQL library or the proxy knows. */
+export interface DryRunHost {
+  readonly isProxy: boolean
+  /** The most frequent reads on the primary since the database was opened. */
+  statements(): readonly PrimaryStatement[]
+}
+
+export interface DryRunParts {
+  readonly cluster: Cluster
+  readonly clock: Clock
+  readonly log: Pick<OperatorLog, 'info'>
+  readonly guarantee: Guarantee | undefined
+  readonly host: DryRunHost | undefined
+  /** The counts since the database was opened. */
+  reads(): ReadCounts
+}
+
+export class DryRun {
+  readonly #parts: DryRunParts
+  /** The proxy can switch replicas off at runtime. Earlier reads are no part of the dry run. */
+  readonly #readsBefore: ReadCounts
+  readonly #lag = new Histogram()
+  readonly #unlisten: () => void
+  #sampledAt = Number.NEGATIVE_INFINITY
+  #logged = { at: Number.NEGATIVE_INFINITY, reads: 0 }
+  #isAnnounced = false
+  #timer: Timer | undefined
+
+  /** Follows the reads from now until `end`. */
+  constructor(parts: DryRunParts) {
+    this.#parts = parts
+    this.#readsBefore = parts.reads()
+    this.#unlisten = listen(parts.cluster.name, {
+      'tidemark:read': () => {
+        this.#sampleLag()
+        this.#timer ??= parts.clock.setTimer(() => this.#logIfDue(), CHECK_AFTER_MS)
+      },
+    })
+  }
+
+  announce(): void {
+    this.#isAnnounced = true
+    this.#parts.log.info(ANNOUNCEMENT)
+  }
+
+  /** The result so far. Without `statements`, it contains no SQL. */
+  result(statements: readonly PrimaryStatement[] = []): DryRunResult {
+    const { guarantee, host } = this.#parts
+    const isProxy = host?.isProxy === true
+    return dryRunResult({ reads: this.#reads(), lag: this.#lag.snapshot(), guarantee, isProxy, statements })
+  }
+
+  /** Logs the final result, unless the database has neither started nor served a read. */
+  end(): void {
+    this.#unlisten()
+    this.#timer?.cancel()
+    if (this.#isAnnounced || this.#reads().total > 0) this.#log()
+  }
+
+  #reads(): ReadCounts {
+    const before = this.#readsBefore
+    const { total, onPrimary } = this.#parts.reads()
+    const added = Object.entries(onPrimary).map(([reason, count]) => [reason, count - (before.onPrimary[reason] ?? 0)])
+    return { total: total - before.total, onPrimary: Object.fromEntries(added) }
+  }
+
+  #sampleLag(): void {
+    const { clock, cluster } = this.#parts
+    const now = clock.now()
+    if (now - this.#sampledAt < SAMPLE_EVERY_MS) return
+    this.#sampledAt = now
+
+    const replicas = cluster.nodes.filter(node => isReadable(node, undefined))
+    const lags = replicas.map(({ lagMs, servers }) => Math.max(lagMs, servers.behindMs))
+    if (lags.length > 0) this.#lag.record(Math.min(...lags))
+  }
+
+  #logIfDue(): void {
+    this.#timer = undefined
+    // After "too few reads", the operator should not have to wait an hour for the answer.
+    const isFirstAnswer = this.#logged.reads < MIN_READS && this.#reads().total >= MIN_READS
+    if (isFirstAnswer || this.#parts.clock.now() - this.#logged.at >= REPEAT_AFTER_MS) this.#log()
+  }
+
+  #log(): void {
+    const { clock, host, log } = this.#parts
+    this.#logged = { at: clock.now(), reads: this.#reads().total }
+
+    // The counts of statements are approximate, so earlier reads cannot be subtracted from them.
+    const { headline, details } = this.result(this.#readsBefore.total === 0 ? host?.statements() : [])
+    log.info([headline, ...details].join(' '))
+  }
+}
