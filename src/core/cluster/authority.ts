@@ -282,7 +282,8 @@ export class AuthorityFollower {
     const { cluster, refresh } = this.#context
     const find = () => {
       const named = cluster.nodes.filter(node => !node.balanced && chosen.isAt(node))
-      return named.find(({ twinOf }) => twinOf === undefined) ?? named[0]
+      const used = named.filter(({ twinOf }) => twinOf === undefined)
+      return used.find(({ reachable }) => reachable) ?? used[0] ?? named[0]
     }
     const internalQuery = this.#signal
     let node = find()

@@ -28,7 +28,7 @@ import { DEFAULT_NAME, publish } from '../events/events.js'
 import type { Choice } from '../failover/choice.js'
 import { type Claim, FIRST_TIMELINE_ID, isFromBeforePromotion, type KnownBefore } from '../failover/claim.js'
 import { divergedStandbyProblem } from '../failover/diverged-standby.js'
-import { duplicateProblemOf, resolveDuplicates } from '../failover/duplicate-nodes.js'
+import { declaredAddressOf, duplicateProblemOf, resolveDuplicates } from '../failover/duplicate-nodes.js'
 import { Succession } from '../failover/succession.js'
 import { SystemCheck } from '../failover/system-check.js'
 import { whyNoPrimary, whyRefused } from '../failover/why-refused.js'
@@ -161,7 +161,7 @@ export class Cluster extends ClusterPositions {
     node.role = seen.role
     node.record = Math.max(earlierRecord ?? 0, seen.record ?? 0, seen.epoch ?? 0)
     node.incarnation = seen.incarnation
-    this.#resolveDuplicates(node)
+    this.#resolveDuplicates(node, seen)
   }
 
   #recordPosition(node: Node, seen: Observation, isSameIncarnation: boolean): void {
@@ -329,9 +329,20 @@ export class Cluster extends ClusterPositions {
     return this.primary?.usable === true
   }
 
-  #resolveDuplicates(node: Node): void {
+  /** The address through which to use the chosen server, now that `node` has given the answer `seen`. */
+  #preferredAddress(node: Node, seen: Observation): Node | undefined {
     const { appointed, inUse } = this.#succession
-    const displaced = resolveDuplicates(node, this.nodes, (appointed ?? inUse)?.node)
+    const chosen = (appointed ?? inUse)?.node
+    const declared = chosen && declaredAddressOf(chosen, this.nodes)
+    if (declared !== node || node === inUse?.node) return declared ?? chosen
+
+    // The address in use gives way only to an answer that makes the declared one the primary at once.
+    const hasPosition = seen.applied !== undefined || isGtidSnapshot(seen)
+    return hasPosition && this.differenceOf(node) === undefined ? node : chosen
+  }
+
+  #resolveDuplicates(node: Node, seen: Observation): void {
+    const displaced = resolveDuplicates(node, this.nodes, this.#preferredAddress(node, seen))
     if (displaced === undefined) return
     this.setProblem(displaced, duplicateProblemOf(displaced))
     this.#succession.withdraw(displaced)

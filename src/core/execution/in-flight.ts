@@ -199,7 +199,7 @@ export class InFlight<L extends Lease> {
   #endDeposed(): void {
     const { dispute, appointed } = this.#cluster
     const isDeposed = ({ node, lease, movesOn }: Use<L>) =>
-      node === this.#primary &&
+      (node === this.#primary || lease.incarnation === this.#incarnation) &&
       lease.writes !== undefined &&
       !movesOn &&
       (dispute !== undefined || lease.incarnation !== node.incarnation)
@@ -234,7 +234,7 @@ export class InFlight<L extends Lease> {
 
 /** Whether a connection must be cut because another server has taken over from the connection's server. */
 function isReplaced({ node, lease, movesOn }: Use<Lease>, primary: Node, timeline: string | undefined): boolean {
-  if (node !== primary) return movesOn ? !node.reachable : lease.writes !== undefined
-  // The node's address leads to another server now, or the same server has restarted or was promoted.
-  return lease.writes !== undefined && (lease.writes !== timeline || lease.incarnation !== node.incarnation)
+  if (node !== primary && movesOn) return !node.reachable
+  // Addresses do not count: one may lead to another server now, and two may lead to the same one.
+  return lease.writes !== undefined && (lease.writes !== timeline || lease.incarnation !== primary.incarnation)
 }

@@ -100,7 +100,10 @@ function infer(evidence: Evidence): Choice {
 /** An authority or the operator decides. Only the appointed server may get writes: it would lack those sent elsewhere. */
 function authority({ appointed, inUse, claims }: Evidence): Choice | undefined {
   if (appointed === undefined) return undefined
-  const { node, by } = appointed
+  const { by } = appointed
+  const { twinOf, incarnation } = appointed.node
+  // The choice is of a server, which may be in use through the declared primary's address.
+  const node = twinOf?.declaredPrimary && twinOf.incarnation === incarnation ? twinOf : appointed.node
   const chosen = claims.all.find(claim => claim.node === node && isLive(claim))
   if (chosen !== undefined) return use(by, chosen)
   return inUse?.node === node ? { action: 'keep', rule: by } : refuse(by, { kind: 'not-ready', node })

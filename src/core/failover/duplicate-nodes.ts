@@ -3,6 +3,16 @@
  * The server must count once: not as two replicas of a quorum, and not as its own rival for the primary's role.
  */
 import type { Node, NodeProblem } from '../node/node.js'
+import { SILENT_AFTER } from './choose-primary.js'
+
+/**
+ * The declared primary's address, if it leads to the same writable server as `chosen`. It is the better one, because a
+ * replica's address may have a read-only user or a smaller pool. As in a failover, one missed poll does not change that.
+ */
+export function declaredAddressOf(chosen: Node, nodes: readonly Node[]): Node | undefined {
+  const declared = nodes.find(node => node.declaredPrimary && node.incarnation === chosen.incarnation)
+  return declared?.role === 'primary' && declared.unanswered < SILENT_AFTER ? declared : undefined
+}
 
 /**
  * Decides through which node to use the server that has just answered at `node`, and sets `twinOf` on the duplicate. The
@@ -10,7 +20,8 @@ import type { Node, NodeProblem } from '../node/node.js'
  * that has just become the duplicate.
  */
 export function resolveDuplicates(node: Node, nodes: readonly Node[], preferred: Node | undefined): Node | undefined {
-  const standsFor = (other: Node) => other.reachable && !other.balanced && other.twinOf === undefined
+  const declared = preferred && declaredAddressOf(preferred, nodes)
+  const standsFor = (other: Node) => (other.reachable || other === declared) && !other.balanced && other.twinOf === undefined
   const isSame = (other: Node) => other !== node && other.incarnation === node.incarnation && standsFor(other)
   const other = node.balanced ? undefined : nodes.find(isSame)
   node.twinOf = node === preferred ? undefined : other

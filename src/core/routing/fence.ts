@@ -129,6 +129,7 @@ export function isLeftMeanwhile(fence: Fence, cluster: Cluster, node: Node | und
  */
 export function isReplaced(fence: Fence, cluster: Cluster, node: Node): boolean {
   if (node === cluster.primary || node.role !== 'primary' || node.balanced) return false
+  if (node.twinOf?.declaredPrimary && node.twinOf === cluster.primary) return false
   return (fence.kind === 'at' || fence.kind === 'primary') && !opens(fence, node)
 }
 

@@ -149,9 +149,9 @@ export class Connector {
   }
 
   /** Whether the connection leads to the server that takes writes now. */
-  isPrimary({ node, writes }: ServerConnection): boolean {
-    const { cluster } = this.#database
-    return node === cluster.primary && node.role === 'primary' && writes === cluster.lineage
+  isPrimary({ node, incarnation, writes }: ServerConnection): boolean {
+    const { primary, lineage } = this.#database.cluster
+    return primary?.role === 'primary' && (node === primary || incarnation === primary.incarnation) && writes === lineage
   }
 
   /** Whether the server takes new connections. One that shuts down refuses them before it ends the old ones. */

@@ -88,10 +88,10 @@ export class Tokens {
    * Enters the position behind a commit, whose answer has arrived on `primary`. The shared position query may reach another
    * incarnation, which may lack the commit. Then the position is unknown, and the session is in doubt. Never rejects.
    */
-  async capture({ node, incarnation, writes }: ServerConnection, session: Session): Promise<void> {
+  async capture({ incarnation, writes }: ServerConnection, session: Session): Promise<void> {
     const { cluster, executor } = this.#context.database
     const position = await executor.latestPosition()
-    const isSame = cluster.primary === node && node.incarnation === incarnation && position?.offsetIn(writes!) !== undefined
+    const isSame = cluster.primary?.incarnation === incarnation && position?.offsetIn(writes!) !== undefined
     if (isSame) await session.wrote(position!)
     else session.causal.doubt(writes, true)
   }
