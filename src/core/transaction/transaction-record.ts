@@ -19,6 +19,8 @@ type Rows = StepAnswer<unknown>['rows']
 export class TransactionRecord<L extends Lease> {
   readonly sessions = new Set<Session>()
   mayHaveWritten = false
+  /** Whether `WriteOptions.writesNothing` holds for all statements so far. */
+  writesNothing = true
   /**
    * The write policy of the last statement that may have written, even if an earlier one was stricter. It delays the answer to
    * the COMMIT until enough nodes have applied the commit.
@@ -40,13 +42,16 @@ export class TransactionRecord<L extends Lease> {
   }
 
   /** To be called before a statement is sent. */
-  add({ statement, standby, session, scopes, writePolicy = session?.writePolicy, onlySets }: Step): void {
+  add({ statement, standby, session, scopes, writePolicy = session?.writePolicy, onlySets, writesNothing }: Step): void {
     if (session !== undefined) this.sessions.add(session)
 
     // A `session` statement counts as a write, too: FETCH runs the query of its cursor.
     if (standby || statement.kind === 'begin' || statement.kind === 'end') return
     this.mayHaveWritten = true
-    this.policy = policyOf(writePolicy, this.#context)
+    if (!writesNothing) {
+      this.writesNothing = false
+      this.policy = policyOf(writePolicy, this.#context)
+    }
 
     const wantsCommitWait = waitsWith(writePolicy) && onlySets !== true
     if (wantsCommitWait) this.#context.onUnheldWrite?.()
@@ -119,6 +124,7 @@ export class TransactionRecord<L extends Lease> {
     this.scopes = new Set()
     this.policy = undefined
     this.mayHaveWritten = false
+    this.writesNothing = true
     this.mustWait = false
   }
 }

@@ -61,6 +61,8 @@ export interface Step {
   readonly writePolicy?: WritePolicy | undefined
   /** Whether it only changes a setting or a savepoint, and so gives commit wait nothing to wait for. Default false. */
   readonly onlySets?: boolean | undefined
+  /** @internal See `WriteOptions.writesNothing`. */
+  readonly writesNothing?: boolean | undefined
   /** Whether the text may commit, even if a transaction is open afterwards. Default: by {@link StatementFacts}. */
   readonly mayCommit?: boolean | undefined
   /** The key under which the session cache keeps the rows of a write, if the transaction commits. Default: none. */

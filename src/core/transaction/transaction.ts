@@ -357,6 +357,7 @@ export class Transaction<L extends Lease, K extends L = L> {
     // 4. Give the position to the sessions. A ROLLBACK TO may have undone the statement of a staged value, so it drops them all.
     const putStaged = isUndone || !isOpen ? record.takeStaged() : undefined
     const authors = isUndone || isOpen ? undefined : [...record.sessions]
+    const writers = authors && record.writesNothing ? [] : authors
     const { policy } = record
     if (recordsEnd) await this.#enter(position, sentAt, !isUndone)
     putStaged?.(isUndone ? undefined : endPosition)
@@ -368,7 +369,7 @@ export class Transaction<L extends Lease, K extends L = L> {
 
     // 5. An error is held here. After a success the caller waits, and can release the connection first.
     if (held !== undefined && error !== undefined) await held
-    const acknowledge = this.#acknowledgerOf(effect, authors, position, policy, held)
+    const acknowledge = this.#acknowledgerOf(effect, writers, position, policy, held)
     return { result, error, isOpen, served, authors, acknowledge }
   }
 

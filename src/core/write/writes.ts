@@ -77,6 +77,11 @@ export interface WriteOptions<R, L extends Lease = Lease> {
   readonly needs?: ReadNeeds
   /** The statement may write, so its acknowledgement waits for the write policy. Default: true, unless `isRead` is set. */
   readonly mayWrite?: boolean
+  /**
+   * @internal It changes no data, like SET or a lock, so it gets no write policy and is not the session's `lastWrite`. A policy
+   * would fail it whenever a replica lacks the writes of others. Its position still counts, because a lock reveals commits.
+   */
+  readonly writesNothing?: boolean | undefined
   /** The statement looks like a read, and may write only because the engine has not classified it yet. Default false. */
   readonly isPending?: boolean | undefined
   /** @internal It may write only because it is too long to parse. It is not counted as a write. */
@@ -257,7 +262,7 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
   ): WriteRequest<R, L> {
     const { isRead = false, mayWrite = !isRead } = options
     const ownPolicy = options.writePolicy ?? session?.writePolicy
-    const policy = mayWrite ? policyOf(ownPolicy, this.#context) : undefined
+    const policy = mayWrite && !options.writesNothing ? policyOf(ownPolicy, this.#context) : undefined
     const wantsCommitWait = mayWrite && waitsWith(ownPolicy)
     return { options, session, isRead, mayWrite, needs, fence, policy, wantsCommitWait }
   }
@@ -415,7 +420,7 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     const { options, session, mayWrite, policy } = request
     if (!mayWrite) return undefined
 
-    const sessions = session === undefined ? [] : [session]
+    const sessions = session === undefined || options.writesNothing ? [] : [session]
     return this.#commits.acknowledged(sessions, sent.captured, policy, options.signal, held)
   }
 

@@ -10,6 +10,8 @@ export interface SqlStatement extends StatementFacts {
   readonly leavesState: boolean
   /** Whether the text touches no row and takes no lock, so that it has no replica to wait for. Default false. */
   readonly onlyChangesSession?: boolean
+  /** @internal Whether the text changes no data, although it may take a lock or leave state. Default false. */
+  readonly writesNothing?: boolean
   /** Whether the text is too long to parse, so that its kind is only what `skim` has found. Default false. */
   readonly isSkimmed?: boolean
   /** Whether the text has more than one statement. */

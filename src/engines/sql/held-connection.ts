@@ -287,6 +287,7 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
       session: sessionOf(scope),
       scopes: standby ? undefined : this.#statements.scopesOf(classified, options),
       writePolicy: options.writePolicy,
+      writesNothing: this.#statements.writesNothing(classified),
       cache: options.cache,
       reason: sent.reason ?? (this.onPrimary && !this.inTransaction ? primaryReasonOf(sent, true, text) : undefined),
       guarantee: options.guarantee ?? (scope === 'latest' || scope === 'commit-wait' ? scope : undefined),

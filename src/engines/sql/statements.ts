@@ -162,6 +162,11 @@ export abstract class SqlStatements<T extends SqlTypes> {
    */
   abstract isPlainRead(classified: T['classified'], sentAt?: number): boolean | Promise<boolean>
 
+  /** See `WriteOptions.writesNothing`. False in doubt. */
+  writesNothing({ statement, onlyReads }: T['classified']): boolean {
+    return statement.writesNothing === true || onlyReads === true
+  }
+
   /** Whether the error proves that no part of the statement has run: see `Sent.isRefused`. */
   abstract isRefusal(error: unknown, classified: T['classified'], input: Input<T>): boolean
 
@@ -284,6 +289,7 @@ export abstract class SqlStatements<T extends SqlTypes> {
       guarantee: options.guarantee,
       // A SELECT that calls a function may write. So may a statement that a replica has refused.
       mayWrite: !isRead || classified.onlyReads !== true,
+      writesNothing: this.writesNothing(classified),
       isPending: isRead && (classified.isPending || classified.statement.isSkimmed),
       isSkimmedRead: isRead && classified.statement.isSkimmed,
       fallback,

@@ -58,7 +58,8 @@ export function analyse(text: string, lacking: ReadonlySet<string>): Statement {
   const words = wordsOf(accepted.map(({ statements }) => statements))
   const isHarmless = (statement.kind === 'session' || statement.kind === 'read') && !statement.mayWrite
   const onlyChangesSession = isHarmless && words?.some(word => /^(from|table|get_lock)$/.test(word)) === false
-  return { ...statement, words, onlyChangesSession, hint: hints.includes('primary') ? 'primary' : hints[0] }
+  const writesNothing = isHarmless && statement.kind === 'session'
+  return { ...statement, words, onlyChangesSession, writesNothing, hint: hints.includes('primary') ? 'primary' : hints[0] }
 }
 
 function wordsOf(readings: readonly (readonly (readonly Token[])[])[]): readonly string[] | undefined {

@@ -28,6 +28,8 @@ export interface Statement {
   readonly mayWrite: boolean
   /** Whether the text touches no row and takes no lock: SET, USE, `RELEASE_LOCK()` and the like. Default false. */
   readonly onlyChangesSession?: boolean
+  /** @internal Whether the text changes no data, although it may take a lock or leave state. Default false. */
+  readonly writesNothing?: boolean
   readonly state: StateUse
   /** Whether the text itself shows that it leaves state. With a stored function, for example, that is only possible. */
   readonly leavesState: boolean

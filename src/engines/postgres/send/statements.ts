@@ -109,6 +109,12 @@ export class Statements extends SqlStatements<PostgresTypes> {
     return statement.kind === 'read' && onlyReads === true && reachesCode !== true
   }
 
+  override writesNothing(classified: Classified): boolean {
+    const { kind, declaresCursor, functions } = classified.statement
+    const isPlainCursor = kind === 'session' && declaresCursor && functions.length === 0 && classified.reachesCode === false
+    return isPlainCursor || super.writesNothing(classified)
+  }
+
   isRefusal(error: unknown): boolean {
     return isTurnedAway(error)
   }

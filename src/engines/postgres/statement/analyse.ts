@@ -6,7 +6,7 @@ import { NameCollector } from './names.js'
 import { type Fields, parse } from './parser.js'
 import { ANY_USE, joined, LEAVES_ANYTHING, NO_USE } from './session-use.js'
 import type { Statement } from './statement.js'
-import { onlyChangesSession, onlySetsLocally } from './text-settings.js'
+import { onlyChangesSession, onlySetsLocally, writesNothing } from './text-settings.js'
 import { constant, isFields, list, nodeOf } from './tree.js'
 
 /** One statement of a text that may hold several. */
@@ -73,6 +73,7 @@ export function analyse(text: string): Statement {
     showsSettings: names.showsSettings,
     ...settingsOf(parsed.statements, parts, names),
     onlyChangesSession: parsed.statements.every(onlyChangesSession),
+    writesNothing: parsed.statements.every(writesNothing),
     prepared: names.prepared,
     takesSnapshot: parsed.statements.flatMap(Object.keys).some(tag => !WITHOUT_SNAPSHOT.test(tag)),
     declaresCursor: parsed.statements.some(each => each.DeclareCursorStmt !== undefined),

@@ -73,6 +73,8 @@ export interface Statement {
   readonly onlySetsLocally: boolean
   /** Whether the text touches no row and takes no lock: SET, `set_config()`, an unlock, a savepoint and the like. Default false. */
   readonly onlyChangesSession?: boolean
+  /** @internal Whether the text changes no data, although it may take a lock or leave state. Default false. */
+  readonly writesNothing?: boolean
   /** What the text itself does with its session. `Classified` adds the code that it reaches. */
   readonly ownUse: SessionUse
   /**

@@ -131,9 +131,22 @@ const SESSION_FUNCTION = /^(set_config|current_setting|setseed|pg_advisory_unloc
 export function onlyChangesSession(statement: Fields): boolean {
   const control = nodeOf(statement, 'TransactionStmt')
   if (control !== undefined) return WITHOUT_END.test(text(control.kind))
-  const isArgument = (value: unknown) => isPlainValue(value) || isPlainCall(value, SESSION_FUNCTION)
-  const isCall = (value: unknown) => isPlainCall(value, SESSION_FUNCTION, isArgument)
+  const isCall = (value: unknown) => isPlainCall(value, SESSION_FUNCTION, isSessionValue)
   return OF_SESSION.test(Object.keys(statement)[0] ?? '') || selectsOnly(statement, isCall)
+}
+
+/** FETCH and SET CONSTRAINTS only continue an earlier statement of their transaction, and that one counts if it may write. */
+const WITHOUT_WRITE = /^(Listen|Lock|Fetch|ConstraintsSet)Stmt$/
+const LOCK_FUNCTION = /^pg_(try_)?advisory_(xact_)?lock(_shared)?$/
+
+/** See `Statement.writesNothing`. */
+export function writesNothing(statement: Fields): boolean {
+  if (onlyChangesSession(statement) || WITHOUT_WRITE.test(Object.keys(statement)[0] ?? '')) return true
+  return selectsOnly(statement, value => isPlainCall(value, LOCK_FUNCTION, isSessionValue))
+}
+
+function isSessionValue(value: unknown): boolean {
+  return isPlainValue(value) || isPlainCall(value, SESSION_FUNCTION)
 }
 
 /** Whether the statement is a SELECT of such values, from no table. */
