@@ -112,7 +112,7 @@ class PostgresContractCluster implements ContractCluster<Lease, PostgresNodeSpec
       nodes: () => [...context.nodes.values()],
       clock: systemClock,
       tableScopes: false,
-      warn() {},
+      log: context.log,
     })
     this.#clients.add(classifier)
     const statements = new Statements({

@@ -18,10 +18,9 @@ type Marked = pg.PoolClient & Record<string | symbol, unknown>
 
 let setup: Setup
 let db: Tidemark
-const warnings: string[] = []
 
 beforeAll(async () => {
-  setup = await setUp({ waitForCatalog: true, logger: { warn: line => warnings.push(line) } })
+  setup = await setUp({ waitForCatalog: true, logger: { warn() {} } })
   db = setup.db
   await createNotes(setup)
 })
@@ -202,19 +201,26 @@ describe('what a library knows of a client stays true', () => {
   })
 
   test.each([
-    ['db.pool', () => db.pool],
-    ["a session's pool", () => db.session().pool],
-  ])('a lock that ends with the release of a client of %s is logged', async (_, pool) => {
-    const countLines = () => warnings.filter(line => line.includes('advisory lock')).length
-    const before = countLines()
-    await withClient(pool(), async client => {
+    ['db.pool', (own: Tidemark) => own.pool],
+    ["a session's pool", (own: Tidemark) => own.session().pool],
+  ])('a lock or a setting that ends with the release of a client of %s is logged once', async (_, poolOf) => {
+    const lines: string[] = []
+    const pool = poolOf(await open({ pool: { max: 1 }, logger: { warn: line => lines.push(line) } }))
+    const count = (words: string) => lines.filter(line => line.includes(words)).length
+    // The pool has one connection, so this follows the check of the last release.
+    const set = () => pool.query("set statement_timeout = '5min'")
+
+    await withClient(pool, async client => {
       await client.query('select pg_advisory_lock(1)')
       await client.query('select pg_advisory_unlock(1)')
     })
-    await withClient(pool(), client => client.query('select pg_try_advisory_lock($1)', [2]))
-    await until(() => countLines() > before, 'the lock was told')
+    await set()
+    expect(count('advisory lock')).toBe(0)
+
+    for (const _ of [1, 2]) await withClient(pool, client => client.query('select pg_try_advisory_lock($1)', [2]))
+    await set()
     await withClient(setup.plain.primary!, client => client.query('select pg_advisory_xact_lock(2)'))
-    expect(countLines()).toBe(before + 1)
+    expect([count('advisory lock'), count('sent through query()')]).toEqual([1, 1])
   })
 })
 

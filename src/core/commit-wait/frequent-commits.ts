@@ -5,6 +5,7 @@
  * - With commit wait, each commit adds the replication lag. That hurts a request with many commits, and a GET with any.
  * - With sessions, a GET that commits keeps its client's next reads on the primary.
  */
+import type { OperatorLog } from '../events/operator-log.js'
 import type { RequestFacts } from '../session/request-needs.js'
 import { routeOf } from '../session/route-of.js'
 import type { Session } from '../session/session.js'
@@ -26,7 +27,7 @@ const WRITE_LESS = 'If that is a "last seen" update or a login store touching it
 export interface FrequentCommitsContext {
   readonly useReplicas?: boolean | undefined
   readonly commitWaitMs?: number | undefined
-  warn(message: string): void
+  readonly log: OperatorLog
 }
 
 export class FrequentCommits {
@@ -35,7 +36,6 @@ export class FrequentCommits {
   /** The number of commits in each route's last log line. */
   readonly #logged = new Map<string, number>()
   readonly #gets = new RecentMap<string, { requests: number; committing: number }>(MAX_COUNTED_ROUTES)
-  readonly #loggedGets = new Set<string>()
 
   constructor(context: FrequentCommitsContext) {
     this.#context = context
@@ -69,10 +69,12 @@ export class FrequentCommits {
     tally.committing++
 
     const isFrequent = tally.requests >= MIN_REQUESTS && tally.committing > tally.requests / 2
-    if (!isFrequent || this.#loggedGets.has(route) || this.#loggedGets.size >= MAX_LOGGED_GETS) return
+    if (!isFrequent) return
 
-    this.#loggedGets.add(route)
-    this.#context.warn(`${route} commits on most requests (${tally.committing} of ${tally.requests}). With replicas on, ${cost}`)
+    this.#context.log.once(
+      { kind: 'committing-get', subject: route, max: MAX_LOGGED_GETS },
+      `${route} commits on most requests (${tally.committing} of ${tally.requests}). With replicas on, ${cost}`,
+    )
   }
 
   /** What the request's commits will cost, and the remedy. `undefined`: they will cost nothing. */
@@ -93,7 +95,7 @@ export class FrequentCommits {
     if (!isDue) return
 
     this.#logged.set(route, commits)
-    this.#context.warn(
+    this.#context.log.warn(
       `${route} commits at least ${commits} times in one request. With replicas on, commit wait adds the replication lag to each commit, up to about ${this.#context.commitWaitMs} ms. Combine these writes in one transaction`,
     )
   }

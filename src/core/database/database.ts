@@ -77,12 +77,11 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   readonly #isRemoteRegion: boolean
   readonly #codec: TokenCodec
   readonly #missSecret: (() => void) | undefined
-  readonly #ignoredTokens = new IgnoredTokens(message => this.warn(message))
+  readonly #ignoredTokens: IgnoredTokens
   readonly #config: DatabaseConfig
   readonly #engine: Engine<S, N>
   readonly #authority: AuthorityFollower | undefined
   readonly #ladder: Ladder
-  readonly #warnOfRequest: (message: string) => void
   readonly #monitor: Monitor
   readonly #notices: Notices
   readonly #samples: PrimarySamples
@@ -119,7 +118,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     this.#missSecret = missSecret
     this.cluster = new Cluster(specs, { region: config.region, name: config.name })
     this.cluster.lagLimits = lagLimitsOf(ladder)
-    this.#warnOfRequest = recurringWarnings(this.cluster.name, this.log, clock)
+    this.#ignoredTokens = new IgnoredTokens(this.log)
     this.#notices = new Notices(this.cluster, clock, this.log, isRemoteRegion)
     this.#samples = new PrimarySamples(this.cluster, clock)
     this.#stats = new StatsCollector(this.cluster.name)
@@ -171,9 +170,10 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     const usesReplicas = () => this.#usesReplicas
     const primaryOnly = withoutReplicas(this.#ladder)
     const ladder = () => (this.#usesReplicas ? this.#ladder : primaryOnly)
+    const warnOfPool = recurringWarnings(cluster.name, this.log, 'full-pool')
     router.writeQuorum = () => this.acknowledgedBy
     router.overload.warn = message => this.log.warn(message)
-    cluster.onLongWait = waitedMs => this.#warnOfRequest(describeLongWait(waitedMs, this.executor.commitWait))
+    cluster.onLongWait = waitedMs => warnOfPool(describeLongWait(waitedMs, this.executor.commitWait))
     const readHistory = async (node: Node, timelineId: number) => {
       // The node may have been removed while another one was asked.
       const target = this.#byNode.get(node)
@@ -194,7 +194,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
       },
       writePolicy: this.writePolicy,
       ...(!isRemoteRegion && commitWaitParts(this.#config, this.#engine.entries, this.#byNode, parts)),
-      onFullPool: error => explainFullPool(error, this.executor.commitWait, this.#warnOfRequest),
+      onFullPool: error => explainFullPool(error, this.executor.commitWait, warnOfPool),
       get useReplicas() {
         return usesReplicas()
       },
@@ -263,7 +263,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
       region: this.cluster.region,
       isCertain: session => this.executor.isCertain(session),
       countRequest: (session, hasWritten) => this.executor.frequentCommits.countRequest(session, hasWritten),
-      warn: this.#warnOfRequest,
+      warn: recurringWarnings(this.cluster.name, this.log, 'request'),
       keptOf: position => this.executor.keptOf(position),
     }
   }
@@ -367,7 +367,10 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   useStore(store: TokenStore, row: MarkRow | undefined): void {
     const { clock, cluster } = this
     const { storeTimeoutMs = DATABASE_DEFAULTS.storeTimeoutMs } = this.#config
-    const log = { warn: this.#warnOfRequest, info: (message: string) => this.log.info(message) }
+    const log = {
+      warn: recurringWarnings(cluster.name, this.log, 'store-mark'),
+      info: (message: string) => this.log.info(message),
+    }
     const latestPosition = () => this.executor.latestPosition()
     const mark = row !== undefined && needsMark(store) ? { row, clock, cluster, log, latestPosition } : undefined
 
@@ -380,8 +383,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
 
   /** Connects this region to others that accept writes. To be called before the first request. */
   joinRegions(rows: RegionRows, others: readonly OtherRegion[]): void {
-    const warn = (message: string, cause: unknown) => this.warn(message, cause)
-    this.#regions = new Regions({ cluster: this.cluster, clock: this.clock, rows, others, warn })
+    this.#regions = new Regions({ cluster: this.cluster, clock: this.clock, rows, others, log: this.log })
   }
 
   /**

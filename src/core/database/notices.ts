@@ -31,7 +31,6 @@ export class Notices {
   readonly #limitations = new WeakMap<Node, string>()
   #outages: Outages | undefined
   #stop: Unsubscribe | undefined
-  #clocksLoggedAt = Number.NEGATIVE_INFINITY
 
   /** `isRemoteRegion`: these are the servers of another region, where this process only reads. */
   constructor(cluster: Cluster, clock: Clock, log: OperatorLog, isRemoteRegion = false) {
@@ -76,7 +75,7 @@ export class Notices {
     })
     const stopListening = listen(this.#cluster.name, {
       'tidemark:token-rejected': ({ reason }) => {
-        if (reason === 'from-the-future') this.#logClockSkew()
+        if (reason === 'from-the-future') this.#log.every(CLOCKS_PAUSE_MS, 'clock-skew', CLOCKS_DIFFER)
       },
     })
     this.#stop = () => {
@@ -93,13 +92,6 @@ export class Notices {
     if (line === undefined || !node.usable || this.#limitations.get(node) === line) return
     this.#limitations.set(node, line)
     this.#log.warn(`${node.id} ${line}`)
-  }
-
-  #logClockSkew(): void {
-    const now = this.#clock.now()
-    if (now - this.#clocksLoggedAt < CLOCKS_PAUSE_MS) return
-    this.#clocksLoggedAt = now
-    this.#log.warn(CLOCKS_DIFFER)
   }
 
   /** Stops, and logs the lost writes that were counted but not logged yet. */

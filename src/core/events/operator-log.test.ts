@@ -84,3 +84,11 @@ test('every logs a key again after its period, and a full kind then has room aga
   expect(loggedAt(100, 'b', 'a', 'c')).toEqual(['a'])
   expect(loggedAt(199, 'a', 'c')).toEqual(['c'])
 })
+
+test('the log of a part names that part, and has keys of its own', () => {
+  const lines: string[] = []
+  const log = recordedLog(lines)
+  const part = log.forPart('in shop, ')
+  for (const each of [log, part, part]) each.once('slow', 'it is slow')
+  expect(lines).toEqual(['it is slow', 'in shop, it is slow'])
+})

@@ -22,19 +22,26 @@ type Message = string | (() => string)
 const MAX_SUBJECTS = 100
 
 export class OperatorLog {
-  readonly #db: string
+  readonly #name: string | undefined
   readonly #prefix: string
   readonly #logger: Logger | undefined
   readonly #clock: Pick<Clock, 'now'>
+  readonly #lead: string
   /** For each kind, when each of its subjects may be logged again. The subject that was logged first comes first. */
   readonly #dueAt = new Map<string, Map<string, number>>()
 
   /** `name`: the database's name, which begins each line. Without a `logger`, warnings go to `process.emitWarning`. */
-  constructor(name: string | undefined, logger: Logger | undefined, clock: Pick<Clock, 'now'> = systemClock) {
-    this.#db = name ?? DEFAULT_NAME
+  constructor(name: string | undefined, logger: Logger | undefined, clock: Pick<Clock, 'now'> = systemClock, lead = '') {
+    this.#name = name
     this.#prefix = name === undefined ? '' : `${name}: `
     this.#logger = logger
     this.#clock = clock
+    this.#lead = lead
+  }
+
+  /** A log for one part of the database. Its warnings begin with `lead`, and it has keys of its own. */
+  forPart(lead: string): OperatorLog {
+    return new OperatorLog(this.#name, this.#logger, this.#clock, lead)
   }
 
   /** Logs that a problem is over. Never throws. Without a logger nothing is written. */
@@ -44,8 +51,8 @@ export class OperatorLog {
 
   /** Logs a problem, and publishes a `tidemark:warning` event. Never throws. */
   warn(message: string, cause?: unknown): void {
-    publish('tidemark:warning', () => ({ db: this.#db, message, cause }))
-    const line = this.#prefix + message
+    publish('tidemark:warning', () => ({ db: this.#name ?? DEFAULT_NAME, message: this.#lead + message, cause }))
+    const line = this.#prefix + this.#lead + message
     const emit = () => process.emitWarning(line, 'TidemarkWarning')
     if (this.#logger === undefined) emit()
     else this.#write('warn', line, emit)

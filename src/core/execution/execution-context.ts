@@ -3,7 +3,6 @@
 import type { Cluster } from '../cluster/cluster.js'
 import type { Monitor } from '../cluster/monitor.js'
 import type { InSync } from '../commit-wait/in-sync.js'
-import type { OperatorLog } from '../events/operator-log.js'
 import type { AdmissionOptions } from '../fairness/admission.js'
 import type { Node } from '../node/node.js'
 import type { Position } from '../position/position.js'
@@ -43,8 +42,8 @@ export function needsOf(scope: Scope, read?: ReadFacts): ReadNeeds {
 export interface ExecutionContext<L extends Lease, N extends EngineNode<L>> extends AdmissionOptions {
   readonly engine: Pick<Engine<NodeSpec, N>, 'rerouteReasonOf' | 'isLoginRefused' | 'readLog'> & RetryRule
   readonly cluster: Cluster
-  /** @internal */
-  readonly log: OperatorLog
+  /** Tells the operator of a problem. */
+  readonly warn: (message: string) => void
   readonly router: Router
   readonly monitor: Monitor
   readonly nodes: ReadonlyMap<Node, N>

@@ -10,19 +10,17 @@
  * Otherwise every malformed id would hang for as long as the primary is silent.
  */
 import { publish } from '../events/events.js'
+import type { OperatorLog } from '../events/operator-log.js'
 import type { Node } from '../node/node.js'
 import type { Ladder } from '../routing/ladder.js'
 import { usesPrimary } from '../routing/primary.js'
 import { Reroute } from '../routing/reroute.js'
-import type { Clock } from '../support/clock.js'
 import { describeError } from '../support/describe-error.js'
-import { RecentMap } from '../support/recent-map.js'
 import type { Engine } from './engine.js'
 import type { FailoverWait } from './failover-wait.js'
 
 /** Each replica gets one line per error code in this time. */
 const LOG_EVERY_MS = 60_000
-const MAX_LOGGED = 100
 
 /** `Engine.isRetryable` is missing from the published types, so they cannot pick it by name. */
 export interface RetryRule {
@@ -32,8 +30,7 @@ export interface RetryRule {
 export interface ReplicaErrorsContext {
   readonly engine: Pick<Engine, 'rerouteReasonOf'> & RetryRule
   readonly cluster: { readonly name: string }
-  readonly clock: Clock
-  warn(message: string): void
+  readonly log: OperatorLog
 }
 
 /** Sends a read to the primary, after an error that may be the replica's own. */
@@ -50,7 +47,6 @@ export class PrimaryRetry extends Reroute {
 export class ReplicaErrors {
   readonly #context: ReplicaErrorsContext
   readonly #failover: FailoverWait
-  readonly #loggedAt = new RecentMap<string, number>(MAX_LOGGED)
 
   constructor(context: ReplicaErrorsContext, failover: FailoverWait) {
     this.#context = context
@@ -73,15 +69,12 @@ export class ReplicaErrors {
 
   /** Call it when the primary has run the read without an error. Only that proves that the error was the replica's. */
   logSuccess({ replica, reason, cause }: PrimaryRetry): void {
-    const { cluster, clock } = this.#context
+    const { cluster, log } = this.#context
     publish('tidemark:reroute', () => ({ db: cluster.name, node: replica.id, reason, cause }))
 
-    const now = clock.now()
-    const key = `${replica.id} ${(cause as { readonly code?: unknown }).code}`
-    if (now - (this.#loggedAt.get(key) ?? Number.NEGATIVE_INFINITY) < LOG_EVERY_MS) return
-
-    this.#loggedAt.set(key, now)
-    this.#context.warn(
+    log.every(
+      LOG_EVERY_MS,
+      { kind: 'replica-error', subject: `${replica.id} ${(cause as { readonly code?: unknown }).code}` },
       `${replica.id} failed a read that then succeeded on the primary. Check the replica's log, disk and settings. Error: ${describeError(cause)}`,
     )
   }

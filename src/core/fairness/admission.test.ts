@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { recordedLog } from '../../../test/core/recorded-log.js'
 import { DATABASE_DEFAULTS } from '../database/database-config.js'
 import { systemClock } from '../support/clock.js'
 import { Admission, ALONE_AFTER_MS, BURST, type Entrant, MAX_WAIT_MS } from './admission.js'
@@ -14,7 +15,7 @@ function setUp(floodPerSecond = 200) {
   }
   const warnings: string[] = []
   const clock = { ...systemClock, now: () => now, afterTurn, setTimer: afterTurn }
-  const admission = new Admission({ clock, floodPerSecond, warn: message => warnings.push(message) })
+  const admission = new Admission({ clock, floodPerSecond, log: recordedLog(warnings, clock) })
   /** Begins sessions that get no answer. Returns a function that counts the admitted ones. */
   const begin = (caller: string, length: number) => {
     const sessions = Array.from({ length }, () => ({ caller }) as Entrant)

@@ -10,6 +10,7 @@
  * A busy service, or a crowd behind a proxy, has such a backlog, too. Only the operator knows which rate is wanted. So
  * there is no default.
  */
+import type { OperatorLog } from '../events/operator-log.js'
 import { RecentMap } from '../support/recent-map.js'
 import type { Caller, FairQueue, Leave } from './fair-queue.js'
 
@@ -25,8 +26,7 @@ const WARN_AGAIN_MS = 60_000
 export interface BrakeOptions {
   /** See the option of this name in `DatabaseConfig`. */
   readonly floodPerSecond: number
-  /** Tells the operator of a problem. */
-  readonly warn: (message: string) => void
+  readonly log: OperatorLog
 }
 
 /** The pace of one caller. */
@@ -43,7 +43,6 @@ export class FloodBrake {
   readonly #paces = new RecentMap<Caller, Pace>(MAX_CALLERS)
   /** The rate of sessions that began without a wait: a moving average, and when it was taken. */
   #others = { perMs: 0, at: Number.NEGATIVE_INFINITY }
-  #warnedAt = Number.NEGATIVE_INFINITY
 
   constructor(options: BrakeOptions, queue: FairQueue) {
     this.#options = options
@@ -70,7 +69,7 @@ export class FloodBrake {
     if (now >= pace.nextAt && this.#isSlowed(caller, now)) {
       const perMs = Math.max(this.#options.floodPerSecond / 1_000, this.#othersPerMs(now) / 2)
       pace.nextAt = Math.max(pace.nextAt, now - LATE_TIMER_MS) + 1 / perMs
-      if (pace.nextAt > now && now - since >= LATELY_MS / 2) this.#warn(caller, now)
+      if (pace.nextAt > now && now - since >= LATELY_MS / 2) this.#warn(caller)
     }
     return () => {
       pace.recent.delete(session)
@@ -103,13 +102,13 @@ export class FloodBrake {
     return this.#others.perMs * Math.exp((this.#others.at - now) / LATELY_MS)
   }
 
-  #warn(caller: string, now: number): void {
-    if (now - this.#warnedAt < WARN_AGAIN_MS) return
-    this.#warnedAt = now
+  #warn(caller: string): void {
     // A user's id may be personal, so it is not logged.
     const who = caller.startsWith('user ') ? 'one user' : JSON.stringify(caller.slice(0, 60))
     const unanswered = this.#queue.waitingOf(caller) + this.#queue.takenBy(caller)
-    this.#options.warn(
+    this.#options.log.every(
+      WARN_AGAIN_MS,
+      'flood',
       `${who} keeps ${unanswered} requests waiting, and is throttled to protect other users. If this load is expected, raise floodPerSecond (now ${this.#options.floodPerSecond})`,
     )
   }

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { clusterAt, SECRET, SYSTEM, T1 } from '../../../test/core/fixtures.js'
+import { recordedLog } from '../../../test/core/recorded-log.js'
 import { Position } from '../position/position.js'
 import { SOMEWHERE } from '../session/causal-history.js'
 import { Session } from '../session/session.js'
@@ -36,7 +37,7 @@ test('of two concurrent requests with monotonic reads, the slower one does not t
       },
     ],
     clock,
-    warn: () => {},
+    log: recordedLog(),
   })
   session.causal.saw(Position.at('us/1', 800n))
   const [faster, slower] = [regions.before(session)!, regions.before(session)!]
@@ -65,7 +66,7 @@ test('writes of a removed region are lost only if they had not arrived', async (
       },
     ],
     clock,
-    warn: () => {},
+    log: recordedLog(),
   })
   const context = { codec: new TokenCodec({ secret: SECRET, clock }), clock, hasRegions: true }
   const neededAfter = async (offset: bigint) => {
@@ -98,7 +99,7 @@ test('a token from a region that could not query this one makes the session quer
       },
     ],
     clock,
-    warn: () => {},
+    log: recordedLog(),
   })
   const historyAfter = async (writes: Position) => {
     const session = new Session(context, context.codec.encode({ ...EMPTY_HISTORY, writes }), {})

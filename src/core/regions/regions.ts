@@ -32,6 +32,7 @@
  * servers' settings (docs/advanced/regions.md) can prevent that.
  */
 import type { Cluster } from '../cluster/cluster.js'
+import type { OperatorLog } from '../events/operator-log.js'
 import { Position, type PositionEntry } from '../position/position.js'
 import { splitTimeline } from '../position/timeline.js'
 import { type HeardFromRemote, SOMEWHERE } from '../session/causal-history.js'
@@ -72,7 +73,7 @@ export interface RegionsOptions {
   readonly rows: RegionRows
   readonly others: readonly OtherRegion[]
   readonly clock: Clock
-  readonly warn: (message: string, cause: unknown) => void
+  readonly log: OperatorLog
 }
 
 /** Writes in other regions that a session must see, and that are not known to have arrived here. */
@@ -120,13 +121,12 @@ export class Regions {
   readonly ownLog: OwnLog
   readonly #arrivals: Arrivals
   readonly #options: RegionsOptions
-  #warnedAt = Number.NEGATIVE_INFINITY
 
   constructor(options: RegionsOptions) {
-    const { rows, clock, warn } = options
+    const { rows, clock, log } = options
     this.#options = options
     this.#arrivals = new Arrivals(rows, clock)
-    this.ownLog = new OwnLog(rows, clock, warn)
+    this.ownLog = new OwnLog(rows, clock, (message, cause) => log.warn(message, cause))
   }
 
   /**
@@ -195,7 +195,7 @@ export class Regions {
     const here = await this.#arrivals.until(needed, present, () => clock.now() - startedAt >= limitMs())
     if (here === undefined && !isVain) {
       this.#arrivals.waitedInVain(needed)
-      if (canArrive()) this.#warnOfDelay(needed)
+      if (canArrive()) this.#options.log.every(WARN_EVERY_MS, 'region-stuck', STUCK, needed.toString())
     }
     return () => {
       session.causal.heardFromRemote(responses)
@@ -226,13 +226,6 @@ export class Regions {
   /** Whether all regions where these writes were made can be reached now. */
   #areReachable({ entries }: Position): boolean {
     return this.#options.others.every(other => other.isReachable || !entries.some(({ lineage }) => other.writes(lineage)))
-  }
-
-  #warnOfDelay(missing: Position): void {
-    const now = this.#options.clock.now()
-    if (now - this.#warnedAt < WARN_EVERY_MS) return
-    this.#warnedAt = now
-    this.#options.warn(STUCK, missing.toString())
   }
 
   /** Asks the other regions where a session's writes are now. `isUnsure`: there may be more than `remote`. */

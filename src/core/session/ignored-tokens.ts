@@ -1,4 +1,5 @@
 /** Tells the operator when a session ignores a token by a mistake of the program. Its reads may then be old in silence. */
+import type { OperatorLog } from '../events/operator-log.js'
 import { describeValue } from '../support/describe-value.js'
 import { type Guarantee, isTokenless } from '../token/history.js'
 import type { TokenRejection } from '../token/layout.js'
@@ -10,28 +11,26 @@ const OTHER_SECRET =
 
 /** A client may cause either line. So each is logged once, and shows no token and no content of an object. */
 export class IgnoredTokens {
-  readonly #warn: (message: string) => void
-  #hasLoggedType = false
-  #hasLoggedSecret = false
+  readonly #log: OperatorLog
 
-  constructor(warn: (message: string) => void) {
-    this.#warn = warn
+  constructor(log: OperatorLog) {
+    this.#log = log
   }
 
   /** Takes note that a session with these options and this guarantee has refused `token`. */
   note(token: unknown, reason: TokenRejection, options: SessionOptions, guarantee: Guarantee): void {
-    if (typeof token !== 'string' && token != null && !this.#hasLoggedType) {
-      this.#hasLoggedType = true
-      this.#warn(
-        `db.session() got ${describeValue(token)} instead of a token, and ignored it. It expects the string from ` +
+    if (typeof token !== 'string' && token != null) {
+      this.#log.once(
+        'token-type',
+        () =>
+          `db.session() got ${describeValue(token)} instead of a token, and ignored it. It expects the string from ` +
           'session.token(), or a list of them. Options are the second argument: db.session(undefined, options). This is logged once',
       )
     }
     // The middleware always passes `address`, even an undefined one. Its clients also bring the cookies of a site's
     // other databases, and that is no mistake.
-    if (reason === 'unknown-key' && !this.#hasLoggedSecret && !isTokenless(guarantee) && !('address' in options)) {
-      this.#hasLoggedSecret = true
-      this.#warn(OTHER_SECRET)
+    if (reason === 'unknown-key' && !isTokenless(guarantee) && !('address' in options)) {
+      this.#log.once('token-secret', OTHER_SECRET)
     }
   }
 }

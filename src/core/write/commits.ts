@@ -31,7 +31,6 @@ const RETRY_MS = 50
 
 export class Commits<L extends Lease, N extends EngineNode<L>> {
   readonly #context: ExecutionContext<L, N>
-  #hasLoggedMissing = false
 
   constructor(context: ExecutionContext<L, N>) {
     this.#context = context
@@ -117,9 +116,9 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
       }
     })
 
-    if (position !== undefined || this.#hasLoggedMissing) return
-    this.#hasLoggedMissing = true
-    this.#context.warn(
+    if (position !== undefined) return
+    this.#context.log.once(
+      'unstored-write',
       `the token store lacks a write, because ${node.id} did not report its position within ${LOCATE_TIMEOUT_MS} ms. The user's other devices may miss it until the replicas have it`,
     )
   }

@@ -236,12 +236,12 @@ function dialectOf(
         nodes: () => core.nodes,
         clock,
         tableScopes: options.tableScopes || config.latestByTable === true,
-        warn: (message, cause) => core.warn(message, cause),
+        log: core.log,
         wake: () => core.wake(),
         settings: new NamedSettings(settingNames, {
           cluster: core.cluster,
           nodes: () => core.nodes,
-          warn: line => core.warn(line),
+          log: core.log,
         }),
       })
       moveBlockedReads(core.executor)

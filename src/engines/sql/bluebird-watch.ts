@@ -3,6 +3,7 @@
  * in the asynchronous context of the request that scheduled the queue. A statement then belongs to a stranger's session, and
  * the pool cannot detect that.
  */
+import type { OperatorLog } from '../../core/events/operator-log.js'
 import { loadedModules } from '../../core/support/loaded-modules.js'
 
 const MAIN_FILE = /[\\/]bluebird[\\/]js[\\/](?:release|main)[\\/]bluebird\.js$/
@@ -17,13 +18,12 @@ const BOUND =
 export class BluebirdWatch {
   /** Set by an adapter. Gets the main file of each copy of Bluebird, and returns whether its callbacks now keep their context. */
   bind: ((path: string) => boolean) | undefined
-  readonly #warn: (message: string) => void
-  readonly #logged = new Set<string>()
+  readonly #log: () => OperatorLog
   #sessions = 0
   #nextSearch = 1
 
-  constructor(warn: (message: string) => void) {
-    this.#warn = warn
+  constructor(log: () => OperatorLog) {
+    this.#log = log
   }
 
   onSession(): void {
@@ -33,8 +33,7 @@ export class BluebirdWatch {
     const copies = Object.keys(loadedModules()).filter(path => MAIN_FILE.test(path))
     for (const path of copies) {
       const message = this.bind?.(path) ? BOUND : UNBOUND
-      if (!this.#logged.has(message)) this.#warn(message)
-      this.#logged.add(message)
+      this.#log().once({ kind: 'bluebird', subject: message }, message)
     }
   }
 }

@@ -99,7 +99,7 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
    */
   readonly background: SqlBackground<T['pool']>
   readonly #scope = new AsyncLocalStorage<T['session'] | 'background'>()
-  readonly #bluebird = new BluebirdWatch(message => this.#database.warn(message))
+  readonly #bluebird = new BluebirdWatch(() => this.#database.log)
   readonly #canaries = new Canaries()
   readonly #nodes = () => this.#database.nodes
   /** The prototype of each pool's parts. */
@@ -166,7 +166,7 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
     this.#writeGuard = new WriteGuard(
       this.#withoutSession === 'primary' ? config.writesWithoutSession : 'allow',
       text => statements.classify(text).statement,
-      message => database.warn(message),
+      database.log,
     )
   }
 
@@ -197,7 +197,7 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
     if (store === undefined) return
 
     const table = this.#dialect.markTable(database, this.#statements, ready)
-    const row = markRow(table, database.clock, message => database.warn(message))
+    const row = markRow(table, database.clock, database.log)
     database.useStore(store, row)
   }
 

@@ -5,6 +5,7 @@
  * dry run the primary runs that transaction, so nothing fails. `DryRunTransaction` follows what would happen on a replica.
  */
 
+import type { OperatorLog } from '../../core/events/operator-log.js'
 import type { Outcome } from '../../core/events/outcome.js'
 import type { Scope } from '../../core/execution/execution-context.js'
 import { routeOf } from '../../core/session/route-of.js'
@@ -17,6 +18,7 @@ import { joinModes, suitsStandby, type TransactionModes } from './transaction-mo
 
 /** With these reasons, a transaction runs on the primary even if replicas are on and have caught up. */
 const ALWAYS_ON_PRIMARY: readonly Outcome['reason'][] = ['may-write', 'requested', 'no-session']
+const LOG_KIND = 'dry-run-refusal'
 const MAX_LINES = 200
 const MAX_SHOWN_CHARACTERS = 200
 /** An ORM's statements often differ only behind a long list of columns. */
@@ -26,27 +28,25 @@ export interface DryRunContext {
   /** The primary's default isolation level, in lower case. `undefined`: not known. */
   defaultIsolation(): string | undefined
   withoutValues(text: string): string | undefined
-  warn(message: string): void
+  readonly log: OperatorLog
 }
 
 /** Logs each statement once, whatever its values are. */
 export class DryRunRefusals {
   readonly context: DryRunContext
-  readonly #logged = new Set<string>()
 
   constructor(context: DryRunContext) {
     this.context = context
   }
 
   log(scope: Scope, text: string, reason: string): void {
-    if (this.#logged.size >= MAX_LINES) return
+    if (this.context.log.count(LOG_KIND) >= MAX_LINES) return
     const statement = this.context.withoutValues(text)?.slice(0, MAX_COMPARED_CHARACTERS) ?? ''
-    if (this.#logged.has(statement)) return
-    this.#logged.add(statement)
 
     const route = typeof scope === 'object' ? routeOf(scope.needs.request) : undefined
     const shown = JSON.stringify(statement.slice(0, MAX_SHOWN_CHARACTERS))
-    this.context.warn(
+    this.context.log.once(
+      { kind: LOG_KIND, subject: statement, max: MAX_LINES },
       `with replicas on, a statement${route === undefined ? '' : ` of ${route}`} would fail with TIDEMARK_NEEDS_PRIMARY: ${shown}. Its read-only transaction could not leave the replica, and ${reason}. Begin the transaction without READ ONLY, or with the hint /* tidemark: primary */`,
     )
   }

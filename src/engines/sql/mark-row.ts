@@ -1,5 +1,6 @@
 /** The row of `core/session/store-mark.ts` in an SQL table, as far as it is the same in all dialects. */
 import { hostname } from 'node:os'
+import type { OperatorLog } from '../../core/events/operator-log.js'
 import { Position } from '../../core/position/position.js'
 import { type Mark, type MarkRow, UNAVAILABLE, type Unavailable } from '../../core/session/store-mark.js'
 import type { Clock } from '../../core/support/clock.js'
@@ -26,10 +27,9 @@ export interface MarkTable {
   saveFloor(version: string, floor: string): Promise<unknown>
 }
 
-export function markRow(table: MarkTable, clock: Clock, warn: (message: string) => void): MarkRow {
+export function markRow(table: MarkTable, clock: Clock, log: OperatorLog): MarkRow {
   // A process that may only read the table still obeys the marks of the others.
   const refusedAt = { read: Number.NEGATIVE_INFINITY, write: Number.NEGATIVE_INFINITY }
-  let hasWarned = false
 
   async function ifAllowed<T>(access: 'read' | 'write', statement: () => Promise<T>): Promise<T | Unavailable> {
     if (clock.now() - refusedAt[access] < RETRY_REFUSED_MS) return UNAVAILABLE
@@ -38,8 +38,7 @@ export function markRow(table: MarkTable, clock: Clock, warn: (message: string) 
     } catch (error) {
       if (!(error instanceof ConfigurationError)) throw error
       refusedAt[access] = clock.now()
-      if (!hasWarned) warn(describeRefusal(table, error.cause ?? error))
-      hasWarned = true
+      log.once('mark-refused', describeRefusal(table, error.cause ?? error))
       return UNAVAILABLE
     }
   }

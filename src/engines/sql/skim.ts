@@ -29,11 +29,7 @@ export function skim(text: string): 'read' | 'write' | undefined {
   return writes ? 'write' : 'read'
 }
 
-const logged = new WeakSet<object>()
-
 /** Logs one line for each database that has replicas. */
-export function logLongRead(executor: Pick<Executor, 'cluster' | 'warn'>): void {
-  if (logged.has(executor) || executor.cluster.nodes.length === 1) return
-  logged.add(executor)
-  executor.warn(LONG_READ_WARNING)
+export function logLongRead({ context }: Pick<Executor, 'context'>): void {
+  if (context.cluster.nodes.length > 1) context.log.once('long-read', LONG_READ_WARNING)
 }

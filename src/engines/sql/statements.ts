@@ -76,11 +76,7 @@ export abstract class SqlStatements<T extends SqlTypes> {
   /** @internal Set with the option `deferBegin`. */
   deferral: BeginDeferral | undefined
   /** @internal */
-  readonly dryRunRefusals = new DryRunRefusals({
-    defaultIsolation: () => this.defaultIsolation,
-    withoutValues: text => this.withoutValues(text),
-    warn: message => this.executor.warn(message),
-  })
+  readonly dryRunRefusals: DryRunRefusals
   protected readonly opening: Opening
   readonly #tableScopes: boolean
 
@@ -88,6 +84,11 @@ export abstract class SqlStatements<T extends SqlTypes> {
     this.executor = executor
     this.opening = opening
     this.#tableScopes = tableScopes
+    this.dryRunRefusals = new DryRunRefusals({
+      defaultIsolation: () => this.defaultIsolation,
+      withoutValues: text => this.withoutValues(text),
+      log: executor.log,
+    })
   }
 
   /** The SQL text of a statement. `undefined`: it has none. */

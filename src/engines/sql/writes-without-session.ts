@@ -3,6 +3,7 @@
  * so its author's next read may miss it. A WebSocket handler, a listener or a library that loses the asynchronous context
  * causes that, and nothing else would show it.
  */
+import type { OperatorLog } from '../../core/events/operator-log.js'
 import { TidemarkError } from '../../core/support/errors.js'
 import { RecentMap } from '../../core/support/recent-map.js'
 import type { SqlStatement } from './classified.js'
@@ -23,6 +24,7 @@ export class NoSessionError extends TidemarkError {
 
 /** After this many places, no more are logged, and no more stacks are taken. */
 const MAX_PLACES = 100
+const LOG_KIND = 'write-without-session'
 /** An ORM and Tidemark may stand between the application and the statement. */
 const STACK_DEPTH = 40
 /** The first words of a statement, which name its table. What follows may be somebody's data. */
@@ -35,15 +37,14 @@ export class WriteGuard {
   usesSessions = false
   readonly #mode: WritesWithoutSession
   readonly #analyse: (text: string) => SqlStatement
-  readonly #warn: (message: string) => void
-  readonly #logged = new Set<string>()
+  readonly #log: OperatorLog
   /** The places of announced statements, by their text. */
   readonly #announced = new RecentMap<string, string>(MAX_PLACES)
 
-  constructor(mode: WritesWithoutSession | undefined, analyse: (text: string) => SqlStatement, warn: (message: string) => void) {
+  constructor(mode: WritesWithoutSession | undefined, analyse: (text: string) => SqlStatement, log: OperatorLog) {
     this.#mode = mode ?? 'warn'
     this.#analyse = analyse
-    this.#warn = warn
+    this.#log = log
   }
 
   /**
@@ -51,7 +52,8 @@ export class WriteGuard {
    * {@link NoSessionError}, unless `isAhead`: then a second call follows, without the caller on the stack.
    */
   check(text: string | undefined, isAhead: boolean): void {
-    const isWatched = this.#mode === 'error' || (this.#mode === 'warn' && this.usesSessions && this.#logged.size < MAX_PLACES)
+    const isWatched =
+      this.#mode === 'error' || (this.#mode === 'warn' && this.usesSessions && this.#log.count(LOG_KIND) < MAX_PLACES)
     if (!isWatched || text === undefined || !changesRows(this.#analyse(text), text)) return
     const place = placeOfCaller() ?? this.#announced.get(text)
     if (isAhead && place !== undefined) this.#announced.set(text, place)
@@ -59,9 +61,7 @@ export class WriteGuard {
     const beginning = BEGINNING.exec(text)![0].trim().replace(/\s+/g, ' ')
     const message = `a write without a session (${beginning} …)${place === undefined ? '' : ` at ${place}`}: no token covers it, so its author's next read may miss it. Send it within session.run() or behind the middleware. If nobody reads it back, use db.background`
     if (this.#mode === 'error') throw new NoSessionError(message, place)
-    if (this.#logged.has(message)) return
-    this.#logged.add(message)
-    this.#warn(message)
+    this.#log.once({ kind: LOG_KIND, subject: message, max: MAX_PLACES }, message)
   }
 }
 

@@ -1,4 +1,5 @@
 /** A database that stands in for an ORM's pool: it opens, lends connections, counts them, and closes as that pool would. */
+import type { OperatorLog } from '../../core/events/operator-log.js'
 import { markConnectError } from '../../core/execution/connect-errors.js'
 import { ConfigurationError } from '../../core/support/errors.js'
 import { whenStarted } from '../../engines/sql/database.js'
@@ -132,8 +133,9 @@ export class Attachment {
     return connectFailureOf(thrown, this.#engine.isTimeout)
   }
 
-  warn(message: string): void {
-    this.db.partsForAdapter().core.warn(message)
+  /** Each reopening has a new log. */
+  get log(): OperatorLog {
+    return this.db.partsForAdapter().core.log
   }
 
   /** Refuses new callers, and resolves when all connections are back. ORMs let open transactions end before they close. */

@@ -57,7 +57,7 @@ export function extendClient(
         onNewPool(this.pool, config)
       } catch (error) {
         Object.setPrototypeOf(this, Dialect.prototype)
-        attachment.warn(`Knex uses its own pool and no replica after initialize(): ${(error as Error).message}`)
+        attachment.log.warn(`Knex uses its own pool and no replica after initialize(): ${(error as Error).message}`)
       }
     }
   }

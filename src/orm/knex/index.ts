@@ -70,6 +70,6 @@ function attachSuccessor(lucid: Lucid, first: KnexClient, takeover: Takeover): v
     attachClient(client, pool, takeover)
     attachment.reopen(() => knexSettings(client, client.config, pool, engine), { isChanged: true }).catch(() => {})
   } catch (error) {
-    attachment.warn(`Lucid uses its own pool and no replica after it has reconnected: ${(error as Error).message}`)
+    attachment.log.warn(`Lucid uses its own pool and no replica after it has reconnected: ${(error as Error).message}`)
   }
 }

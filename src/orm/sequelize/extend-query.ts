@@ -15,15 +15,11 @@ export function extendQuery(sequelize: Sequelize, attachment: Attachment, isDryR
   const neverBegun = new WeakSet<SequelizeConnection>()
   // Without `replication`, Sequelize lets a `readOnly` transaction write, and a dry run must not fail it.
   const declaresReadOnly = () => !isDryRun() || Boolean(connectionManager.config.replication)
-  let hasWarned = false
 
   function forReadOnlyTransaction(sql: string): string {
     if (declaresReadOnly()) return sql === BEGIN ? 'START TRANSACTION READ ONLY;' : sql
 
-    if (!hasWarned && WRITE.test(sql)) {
-      hasWarned = true
-      attachment.warn(WRITES_IN_READ_ONLY)
-    }
+    if (WRITE.test(sql)) attachment.log.once('write-in-read-only', WRITES_IN_READ_ONLY)
     return sql
   }
 

@@ -56,13 +56,10 @@ export async function attach<Database extends AsyncDisposable = AttachedDatabase
       await takeOverDriver(source.driver, access, attachment, read)
     })
 
-    let hasWarned = false
     hintQueryRunners(source, () => {
-      if (hasWarned || attachment.hasOpened || isOrmClosed()) return
-      hasWarned = true
-      attachment.warn(BYPASSED)
+      if (!attachment.hasOpened && !isOrmClosed()) attachment.log.once('bypassed', BYPASSED)
     })
-    if (source.driver.options.replication?.defaultMode === 'master') attachment.warn(ALL_ON_PRIMARY)
+    if (source.driver.options.replication?.defaultMode === 'master') attachment.log.warn(ALL_ON_PRIMARY)
     return attachment
   })
 }

@@ -35,7 +35,6 @@ export class CatalogConnections {
   #shared: { readonly name: string; readonly target: ProxyNode; readonly connection: SharedConnection } | undefined
   #lookUps: Promise<unknown> = Promise.resolve()
   #fullUntil = Number.NEGATIVE_INFINITY
-  #hasWarned = false
 
   constructor(database: ProxyDatabase, driver: Driver, limit: () => number) {
     this.#database = database
@@ -109,9 +108,8 @@ export class CatalogConnections {
   }
 
   #warn(): void {
-    if (this.#hasWarned) return
-    this.#hasWarned = true
-    this.#database.warn(
+    this.#database.log.once(
+      'catalog-connections',
       `more than ${this.#limit()} further databases are in use at once, so the primary serves more of their reads. If the server has spare connections, raise --catalog-connections`,
     )
   }

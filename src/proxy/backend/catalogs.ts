@@ -29,7 +29,7 @@ export class DatabaseCatalog {
       clock: database.clock,
       nodes: () => database.nodes.map(target => ({ node: target.node, ...this.#sourceOf(target, name) })),
       tableScopes: this.hasMarks,
-      warn: (message, cause) => database.warn(name === undefined ? message : `in the database ${name}, ${message}`, cause),
+      log: name === undefined ? database.log : database.log.forPart(`in the database ${name}, `),
       wake: () => database.wake(),
     })
   }

@@ -7,7 +7,6 @@ import type { ProxyDatabase } from './connector.js'
 const CHECK_EVERY_MS = 400
 /** A read waits for a new answer if the last internal query was sent longer ago. */
 const TRUST_MS = 900
-const MAX_WARNINGS = 100
 const LOADED_AT = 'select extract(epoch from pg_catalog.pg_conf_load_time())::pg_catalog.text as at'
 
 interface Reloads {
@@ -22,7 +21,6 @@ interface Reloads {
 export class ServerSettings {
   readonly #database: ProxyDatabase
   readonly #reloads = new WeakMap<Node, Reloads>()
-  readonly #warnings = new Set<string>()
   #names: { readonly incarnation: string | undefined; readonly list: Promise<readonly string[]> } | undefined
 
   constructor(database: ProxyDatabase) {
@@ -59,13 +57,6 @@ export class ServerSettings {
     const ageMs = this.#database.clock.now() - known.checkedAt
     if (ageMs > CHECK_EVERY_MS) known.checking ??= this.#check(node, known)
     return ageMs > TRUST_MS ? known.checking : undefined
-  }
-
-  /** Writes a line to the log, unless it stands there already. */
-  warnOnce(message: string): void {
-    if (this.#warnings.has(message) || this.#warnings.size >= MAX_WARNINGS) return
-    this.#warnings.add(message)
-    this.#database.warn(message)
   }
 
   /**

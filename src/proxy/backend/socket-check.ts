@@ -21,15 +21,12 @@ import type { ServerConnection } from './server-connection.js'
 const CHECK = `select extract(epoch from pg_catalog.pg_postmaster_start_time()), pg_catalog.pg_is_in_recovery(),
   pg_catalog.pg_backend_pid(), session_user`
 const POOLED_PRIMARY = `the primary serves every read, and ${COMMIT_WAIT} = off has no effect`
-/** With more different warnings, further ones are left out. */
-const MAX_WARNINGS = 100
 
 export class SocketCheck {
   /** Connections to the primary on which the check itself has failed. */
   readonly failed = new WeakSet<ServerConnection>()
   readonly #database: Database<SocketLease, PostgresNodeSpec, ProxyNode>
   readonly #starts = new Starts()
-  readonly #warnings = new Set<string>()
 
   constructor(database: Database<SocketLease, PostgresNodeSpec, ProxyNode>) {
     this.#database = database
@@ -44,7 +41,8 @@ export class SocketCheck {
       await untilAborted(this.#findOnPrimary(connection, target), signal)
       this.failed.add(connection)
       const who = `${textOf(login.user)} in the database ${textOf(login.database)}`
-      this.#warnOnce(
+      this.#database.log.once(
+        { kind: 'unchecked-login', subject: `${who} ${error.message}` },
         `the primary serves every read of ${who}, because the proxy cannot check their connections: ${error.message}`,
       )
     })
@@ -59,7 +57,8 @@ export class SocketCheck {
     }
     if (connection.isPooled) {
       const cost = node.role === 'primary' ? POOLED_PRIMARY : 'it serves no read'
-      this.#warnOnce(
+      this.#database.log.once(
+        { kind: 'pooler-behind-proxy', subject: `${node.id} ${cost}` },
         `${node.id} is a pooler, so ${cost}. List the server's own address, and put the pooler in front of the proxy`,
       )
     }
@@ -100,12 +99,6 @@ export class SocketCheck {
     if (server.parameters.get('in_hot_standby') !== 'on' && processes?.length !== 0) return
     target.renewProbe()
     throw new Error(`the monitor is connected to a different server behind ${target.node.id}`)
-  }
-
-  #warnOnce(message: string): void {
-    if (this.#warnings.has(message) || this.#warnings.size >= MAX_WARNINGS) return
-    this.#warnings.add(message)
-    this.#database.warn(message)
   }
 }
 

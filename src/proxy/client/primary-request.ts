@@ -133,12 +133,12 @@ class PrimaryRequest {
   }
 
   #warnOfLostOffload({ statement, standby, readsSettings, wasPlain }: Classified): void {
-    const { database, serverSettings } = this.#client.context
+    const { database } = this.#client.context
     const readsUnknownSetting = this.#why === COMPUTED_NAME && readsSettings === 'any' && !wasPlain
 
     if (statement.isSkimmed) logLongRead(database.executor)
-    if (this.#isCutBySize && standby) serverSettings.warnOnce(CUT_BY_SIZE_WARNING)
-    if (readsUnknownSetting) serverSettings.warnOnce(UNKNOWN_SETTINGS_WARNING)
+    if (this.#isCutBySize && standby) database.log.once('cut-by-size', CUT_BY_SIZE_WARNING)
+    if (readsUnknownSetting) database.log.once('unknown-settings', UNKNOWN_SETTINGS_WARNING)
   }
 
   #countRead(text: string): void {

@@ -97,7 +97,10 @@ export class Servers {
       })
     } catch (cause) {
       if (cause instanceof OtherSettingsError) {
-        serverSettings.warnOnce(`${node.id} does not serve some reads, since ${cause.message}`)
+        database.log.once(
+          { kind: 'differing-session', subject: `${node.id} ${cause.message}` },
+          `${node.id} does not serve some reads, since ${cause.message}`,
+        )
         throw cause
       }
       this.#drop(node)

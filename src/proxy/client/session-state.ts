@@ -145,7 +145,10 @@ export class SessionState {
 
   #isFull(names: ReadonlySet<string>): boolean {
     if (names.size < MAX_NAMES) return false
-    this.#context.serverSettings.warnOnce(`the primary serves more reads of a client that has named ${MAX_NAMES} settings`)
+    this.#context.database.log.once(
+      'many-settings',
+      `the primary serves more reads of a client that has named ${MAX_NAMES} settings`,
+    )
     return true
   }
 
@@ -214,7 +217,11 @@ export class SessionState {
       // A cancel request or a time-out says nothing about the next try.
       if (error instanceof Refusal && error.code === '57014') return
       this.#retryAt = database.clock.now() + RETRY_MS
-      serverSettings.warnOnce(`the primary serves a client whose settings cannot be read (${(error as Error).message})`)
+      const { message } = error as Error
+      database.log.once(
+        { kind: 'unread-settings', subject: message },
+        `the primary serves a client whose settings cannot be read (${message})`,
+      )
     }
   }
 

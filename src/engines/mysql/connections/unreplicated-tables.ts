@@ -8,6 +8,7 @@
  * A view counts as soon as any table does, since its definition may be hidden. A name never leaves the list: when a
  * filter is removed, the rows that it has dropped stay away.
  */
+import type { OperatorLog } from '../../../core/events/operator-log.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { describeError } from '../../../core/support/describe-error.js'
 import { inBackground } from '../../../core/support/in-background.js'
@@ -33,14 +34,13 @@ const FIRST_AWAITED_MS = 1_000
 /** With more words of unlogged writes, every table counts. */
 const MAX_WORDS = 10_000
 
-type Context = Pick<CodeWatchContext, 'onPrimary' | 'warn'> & { readonly clock: Clock }
+type Context = Pick<CodeWatchContext, 'onPrimary'> & { readonly clock: Clock; readonly log: OperatorLog }
 
 export class UnreplicatedTables {
   readonly #context: Context
   readonly #filters = new Map<string, Filter>()
   readonly #unlogged = new Set<string>()
   readonly #names = new Set<string>()
-  readonly #logged = new Set<string>()
   /** The nodes and roles for which some user was shown the filters. */
   readonly #shown = new Set<string>()
   #isAllUnlogged = false
@@ -95,7 +95,7 @@ export class UnreplicatedTables {
     if (server === undefined || !node.usable || node.refusal !== undefined) return
     const own = node.role === 'primary' ? logFilters : filters
     if (own !== undefined) this.#shown.add(`${node.role} ${node.id}`)
-    else if (!this.#shown.has(`${node.role} ${node.id}`)) this.#log(hiddenFilters(server))
+    else if (!this.#shown.has(`${node.role} ${node.id}`)) this.#context.log.once('hidden-filters', hiddenFilters(server))
     for (const filter of own ?? []) {
       const name = `${node.id} has ${describeFilter(filter)}`
       if (this.#filters.has(name)) continue
@@ -106,10 +106,10 @@ export class UnreplicatedTables {
 
   /** The statement may have written, and no replica will get that. */
   noteUnlogged({ words }: Statement): void {
-    this.#log(UNLOGGED)
+    this.#context.log.once('unlogged-write', UNLOGGED)
     this.#isAllUnlogged ||= words === undefined || this.#unlogged.size > MAX_WORDS
     if (this.#isAllUnlogged) {
-      this.#log(ALL_UNLOGGED)
+      this.#context.log.once('all-unlogged', ALL_UNLOGGED)
       return
     }
     const known = this.#unlogged.size
@@ -150,7 +150,7 @@ export class UnreplicatedTables {
       })
     } catch (error) {
       this.#dueAt = clock.now() + Math.max(FILTERED_MS, tookMs() * Math.min(this.#failures++, MAX_PAUSE_FACTOR))
-      if (this.#listedReasons < this.#reasons) this.#log(`${NO_LIST}: ${describeError(error)}`, NO_LIST)
+      if (this.#listedReasons < this.#reasons) this.#context.log.once('no-table-list', `${NO_LIST}: ${describeError(error)}`)
     } finally {
       tookMs()
     }
@@ -172,14 +172,11 @@ export class UnreplicatedTables {
     }
     for (const [reason, names] of lacking) {
       const shown = names.length > 5 ? `${names.slice(0, 5).join(', ')} and others` : names.join(', ')
-      this.#log(`the primary serves all reads of ${shown}, all views and all read-only transactions, because ${reason}`, reason)
+      this.#context.log.once(
+        { kind: 'unreplicated-tables', subject: reason },
+        `the primary serves all reads of ${shown}, all views and all read-only transactions, because ${reason}`,
+      )
     }
-  }
-
-  #log(message: string, subject = message): void {
-    if (this.#logged.has(subject)) return
-    this.#logged.add(subject)
-    this.#context.warn(message)
   }
 }
 

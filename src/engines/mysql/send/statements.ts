@@ -49,7 +49,7 @@ export class Statements extends SqlStatements<MysqlTypes> {
   constructor(options: SqlStatementsOptions<MysqlTypes>) {
     super(options)
     const { executor } = options
-    const { cluster, clock } = executor
+    const { cluster, clock, log } = executor
     const texts = new Classifier()
     const warn = (message: string) => executor.warn(message)
     const onPrimary: CodeWatchContext['onPrimary'] = work =>
@@ -61,8 +61,8 @@ export class Statements extends SqlStatements<MysqlTypes> {
       for (const node of cluster.nodes) executor.targetOf(node).resetConnections()
     }
     this.#code = new CodeWatch({ clock, warn, onPrimary, onNewCode, isPrimaryWell: () => cluster.primary?.reachable === true })
-    this.#unreplicated = new UnreplicatedTables({ clock, warn, onPrimary })
-    this.dropped = new DroppedState(warn)
+    this.#unreplicated = new UnreplicatedTables({ clock, log, onPrimary })
+    this.dropped = new DroppedState(log)
     cluster.onChange(node => {
       const target: MysqlNode | undefined = executor.targetOf(node)
       if (target?.server !== undefined) texts.noteServer(isMariadb(target.server) ? 'mariadb' : 'mysql')

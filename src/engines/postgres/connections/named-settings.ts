@@ -4,6 +4,7 @@
  * asked for each name when a read first uses it. `settings-watch.ts` keeps their answers up to date.
  */
 import type { Cluster } from '../../../core/cluster/cluster.js'
+import type { OperatorLog } from '../../../core/events/operator-log.js'
 import type { Node } from '../../../core/node/node.js'
 import { isSameValue } from '../server/settings-sample.js'
 import type { SettingsCheck, SettingsObstacle } from '../statement/catalog-classifier.js'
@@ -20,13 +21,12 @@ const NOT_COMPARED: SettingsObstacle = { reason: 'its settings have not been com
 export interface NamedSettingsContext {
   readonly cluster: Cluster
   readonly nodes: () => readonly { readonly node: Node; readonly settings: SettingsWatch }[]
-  readonly warn: (message: string) => void
+  readonly log: OperatorLog
 }
 
 export class NamedSettings implements SettingsCheck {
   readonly #names: Set<string>
   readonly #context: NamedSettingsContext
-  readonly #logged = new Set<string>()
 
   /** `names`: the set that each node's `SettingsWatch` asks for. */
   constructor(names: Set<string>, context: NamedSettingsContext) {
@@ -36,7 +36,7 @@ export class NamedSettings implements SettingsCheck {
 
   obstacleTo(names: readonly string[] | 'any'): SettingsObstacle | undefined {
     if (names === 'any') {
-      this.#warnOnce(UNKNOWN_SETTINGS_WARNING)
+      this.#context.log.once('unknown-settings', UNKNOWN_SETTINGS_WARNING)
       return COMPUTED
     }
     if (this.ready(names) !== undefined) return NOT_COMPARED
@@ -71,12 +71,10 @@ export class NamedSettings implements SettingsCheck {
   }
 
   #logObstacle(reason: string, advice: string): SettingsObstacle {
-    this.#warnOnce(`reads that use a setting run on the primary: ${reason}. ${advice}`)
+    this.#context.log.once(
+      { kind: 'named-setting', subject: reason },
+      `reads that use a setting run on the primary: ${reason}. ${advice}`,
+    )
     return { reason }
-  }
-
-  #warnOnce(line: string): void {
-    if (!this.#logged.has(line)) this.#context.warn(line)
-    this.#logged.add(line)
   }
 }

@@ -6,6 +6,7 @@
  */
 import type pg from 'pg'
 import type { Cluster } from '../../../core/cluster/cluster.js'
+import type { OperatorLog } from '../../../core/events/operator-log.js'
 import { RecentMap } from '../../../core/support/recent-map.js'
 import type { ClientStatement } from '../../sql/held-connection.js'
 import type { Lease } from '../connections/lease.js'
@@ -32,12 +33,11 @@ const MAX_LOGGED = 20
 
 export class ClientSetUps {
   readonly #answers = new RecentMap<string, pg.QueryResult>(MAX_ANSWERS)
-  readonly #logged = new Set<string>()
-  readonly #warn: (message: string) => void
+  readonly #log: OperatorLog
   readonly #cluster: () => Cluster
 
-  constructor(warn: (message: string) => void, cluster: () => Cluster) {
-    this.#warn = warn
+  constructor(log: OperatorLog, cluster: () => Cluster) {
+    this.#log = log
     this.#cluster = cluster
   }
 
@@ -69,17 +69,16 @@ export class ClientSetUps {
 
   /** Logs, once for each setting, that it has kept a read on the primary. */
   logPin({ name, path }: Pin): void {
-    if (name === undefined || this.#logged.has(name) || this.#logged.size >= MAX_LOGGED) return
-    this.#logged.add(name)
+    if (name === undefined) return
 
-    const starting = startingPath(this.#cluster())
-    const advice =
-      path !== undefined && starting !== undefined
-        ? adviceForPath(path, starting)
-        : 'Set it for all connections in the option pool, or by SET LOCAL in a read-only transaction'
-    this.#warn(
-      `reads run on the primary (connection-state), because their client has changed the setting ${JSON.stringify(name)}. ${advice}`,
-    )
+    this.#log.once({ kind: 'pinning-setting', subject: name, max: MAX_LOGGED }, () => {
+      const starting = startingPath(this.#cluster())
+      const advice =
+        path !== undefined && starting !== undefined
+          ? adviceForPath(path, starting)
+          : 'Set it for all connections in the option pool, or by SET LOCAL in a read-only transaction'
+      return `reads run on the primary (connection-state), because their client has changed the setting ${JSON.stringify(name)}. ${advice}`
+    })
   }
 }
 

@@ -172,7 +172,7 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
     if (this.inTransaction || this.#leavesAny) lease.uses('any')
     // Through a pooler the internal query may reach another database session.
     if (!this.inTransaction && this.#mayHoldLock && !discard && !this.isSpoiled && lease.pooler === undefined)
-      warnOfLeftLock(lease.connection, message => this.#statements.executor.warn(message))
+      warnOfLeftLock(lease.connection, this.#statements.executor.log)
     super.release(discard)
   }
 

@@ -1,4 +1,5 @@
 /** Tells the operator when a client is released while it holds an advisory lock. The reset of its connection ends the lock. */
+import type { OperatorLog } from '../../../core/events/operator-log.js'
 import { type Connection, OWN_TYPES, send } from '../driver/driver.js'
 import type { Statement } from '../statement/index.js'
 
@@ -13,8 +14,8 @@ export function takesLock({ functions }: Statement): boolean {
 }
 
 /** Asks the server whether a lock is still held. To be called before the release: the reset follows this internal query. */
-export function warnOfLeftLock(connection: Connection, warn: (message: string) => void): void {
+export function warnOfLeftLock(connection: Connection, log: OperatorLog): void {
   send(connection, { text: HELD, types: OWN_TYPES }, undefined, (error, result) => {
-    if (!error && result.rowCount === 1) warn(LEFT_LOCK)
+    if (!error && result.rowCount === 1) log.once('left-lock', LEFT_LOCK)
   })
 }

@@ -54,18 +54,14 @@ export interface StatementsOptions extends SqlStatementsOptions<PostgresTypes> {
 
 export class Statements extends SqlStatements<PostgresTypes> {
   readonly classifier: CatalogClassifier
-  readonly preparedTransactions = new PreparedTransactions(message => this.executor.warn(message))
+  readonly preparedTransactions = new PreparedTransactions(this.executor.log)
   /** @internal */
-  readonly setUps = new ClientSetUps(
-    message => this.executor.warn(message),
-    () => this.executor.cluster,
-  )
+  readonly setUps = new ClientSetUps(this.executor.log, () => this.executor.cluster)
   readonly textOf = statementText
   protected override readonly intercept = cancelByVirtualPid
   protected readonly ownRows = ownRows
   protected readonly withoutValues = withoutValues
   readonly #waitForCatalog: boolean
-  #hasWarnedOfRelease = false
 
   constructor(options: StatementsOptions) {
     super(options)
@@ -234,9 +230,7 @@ export class Statements extends SqlStatements<PostgresTypes> {
 
   /** @internal Logs once that the release of a client has ended its transaction. A plain pool would leave it open. */
   warnOfReleasedTransaction(): void {
-    if (this.#hasWarnedOfRelease) return
-    this.#hasWarnedOfRelease = true
-    this.executor.warn(RELEASED_IN_TRANSACTION)
+    this.executor.log.once('released-in-transaction', RELEASED_IN_TRANSACTION)
   }
 
   /**
@@ -245,8 +239,11 @@ export class Statements extends SqlStatements<PostgresTypes> {
    */
   #warnOfState({ connection, pooler }: Lease, { statement }: Classified): void {
     const inTransaction = statement.transactionAfter === 'open' || (connection.getTransactionStatus?.() ?? 'I') !== 'I'
-    if (inTransaction || (statement.leavesState && statement.kind !== 'unknown' && !statement.isSkimmed))
-      this.executor.warn(pooler === undefined ? UNOWNED_STATE : POOLED_STATE)
+    const leavesState = statement.leavesState && statement.kind !== 'unknown' && !statement.isSkimmed
+    if (!inTransaction && !leavesState) return
+
+    if (pooler === undefined) this.executor.log.once('unowned-state', UNOWNED_STATE)
+    else this.executor.log.once('pooled-state', POOLED_STATE)
   }
 }
 

@@ -1,4 +1,5 @@
 /** Two-phase commit: remembers which sessions wrote a transaction that another session may commit. */
+import type { OperatorLog } from '../../../core/events/operator-log.js'
 import type { Session } from '../../../core/session/session.js'
 import { RecentMap } from '../../../core/support/recent-map.js'
 import type { Statement } from '../statement/index.js'
@@ -16,9 +17,8 @@ const FORGOTTEN = `more than ${MAX_PREPARED} prepared transactions are still ope
 export class PreparedTransactions {
   readonly #authors: RecentMap<string, readonly Session[]>
 
-  constructor(warn: (message: string) => void) {
-    let evictions = 0
-    this.#authors = new RecentMap(MAX_PREPARED, () => evictions++ === 0 && warn(FORGOTTEN))
+  constructor(log: OperatorLog) {
+    this.#authors = new RecentMap(MAX_PREPARED, () => log.once('many-prepared', FORGOTTEN))
   }
 
   /**

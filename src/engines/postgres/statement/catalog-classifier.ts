@@ -62,8 +62,6 @@ export class CatalogClassifier {
   readonly #watch: CatalogWatch
   /** Verdicts that hold for every search path and all settings. A migration ends them, since it brings new judgements. */
   readonly #kept = new WeakMap<Classification, Classified>()
-  #warnedOfCrashAt = Number.NEGATIVE_INFINITY
-  #hasLoggedLongCode = false
   /** What the parser found out about each recent SQL text. `undefined` until the parser has been loaded. */
   #cache: StatementCache | undefined
 
@@ -237,19 +235,19 @@ export class CatalogClassifier {
   }
 
   #logLongCode(reason: string): void {
-    if (!this.#hasLoggedLongCode) this.#options.warn(`the primary serves a read, because ${reason}. Split source of over 64 kB`)
-    this.#hasLoggedLongCode = true
+    this.#options.log.once('long-code', `the primary serves a read, because ${reason}. Split source of over 64 kB`)
   }
 
   #warnOfCrash(text: string): void {
-    const now = this.#options.clock.now()
-    if (now - this.#warnedOfCrashAt < WARN_AGAIN_MS) return
-    this.#warnedOfCrashAt = now
-    this.#options.warn(
+    const isLogged = this.#options.log.every(
+      WARN_AGAIN_MS,
+      'parser-crash',
       `the SQL parser crashed on a statement of ${text.length} characters, which is nested too deeply: ${text.slice(0, 80)}… Such a statement runs on the primary. Other statements are not affected: Tidemark replaces the parser`,
     )
+    if (!isLogged) return
+
     parserReplacement()?.catch(cause => {
-      this.#options.warn(
+      this.#options.log.warn(
         'the SQL parser could not be replaced. New statements run on the primary until this process is restarted',
         cause,
       )

@@ -4,6 +4,7 @@
  */
 import { beforeAll, expect, test } from 'vitest'
 import { answer, newCluster } from '../../../../test/core/fixtures.js'
+import { recordedLog } from '../../../../test/core/recorded-log.js'
 import { VirtualClock } from '../../../core/support/virtual-clock.js'
 import type { PostgresNode } from '../connections/postgres-node.js'
 import { CatalogClassifier } from './catalog-classifier.js'
@@ -36,7 +37,7 @@ function watchWith(takesMs: number) {
       return work(query as RunCatalogQuery)
     },
   } as unknown as PostgresNode
-  const options = { cluster, clock, nodes: () => [node], tableScopes: false, warn: (line: string) => lines.push(line) }
+  const options = { cluster, clock, nodes: () => [node], tableScopes: false, log: recordedLog(lines, clock) }
   const watch = new CatalogWatch(options)
   const learn = async (name: string, meanwhile = async () => {}) => {
     watch.want(new NameList([name]))

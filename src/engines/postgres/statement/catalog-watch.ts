@@ -8,6 +8,7 @@
  * cannot make old knowledge count for longer. DDL causes no check by itself: an installer sends hundreds in a row.
  */
 import type { Cluster } from '../../../core/cluster/cluster.js'
+import type { OperatorLog } from '../../../core/events/operator-log.js'
 import type { Clock, Timer } from '../../../core/support/clock.js'
 import { inBackground } from '../../../core/support/in-background.js'
 import { stopwatch } from '../../../core/support/stopwatch.js'
@@ -43,7 +44,7 @@ export interface CatalogWatchOptions {
   readonly clock: Clock
   /** Whether to find out which tables each statement uses. That takes time. */
   readonly tableScopes: boolean
-  readonly warn: (message: string, cause?: unknown) => void
+  readonly log: OperatorLog
   /** Makes an idle process ask its servers again. Never rejects. */
   readonly wake?: () => Promise<void>
 }
@@ -64,13 +65,12 @@ export class CatalogWatch {
   #retryAt = Number.NEGATIVE_INFINITY
   /** The time at which the look-ups so far will be within their share again. */
   #withinShareAt = 0
-  #hasLoggedPause = false
   #isStopped = false
   #learningSince = 0
 
   constructor(options: CatalogWatchOptions) {
     this.#options = options
-    this.#checks = new FingerprintChecks(options.clock, options.warn)
+    this.#checks = new FingerprintChecks(options.clock, (message, cause) => options.log.warn(message, cause))
     options.cluster.onChange(node => {
       if (node === this.#learning?.from.node && !node.reachable)
         this.#learning.stop.abort(new Error('its server does not respond'))
@@ -180,9 +180,9 @@ export class CatalogWatch {
     const allowedAt = Math.max(this.#retryAt, this.#withinShareAt - SPARE_READING_MS / READING_SHARE)
     const pauseMs = Math.max(GATHER_MS, allowedAt - clock.now())
     this.#timer = clock.setTimer(() => void this.#learn(), pauseMs)
-    if (pauseMs < LOGGED_PAUSE_MS || this.#hasLoggedPause) return
-    this.#hasLoggedPause = true
-    this.#options.warn(
+    if (pauseMs < LOGGED_PAUSE_MS) return
+    this.#options.log.once(
+      'slow-catalog',
       `statements with new names run on the primary for ${Math.round(pauseMs / 1_000)} s, because the catalog is slow to read. Tidemark reads it for at most a tenth of the time`,
     )
   }
@@ -244,7 +244,9 @@ export class CatalogWatch {
       for (const node of this.#options.nodes()) node.resetConnections()
     const { obstacle } = known.catalog
     if (obstacle !== undefined && !hadObstacle)
-      this.#options.warn(`every read runs on the primary, because the function ${obstacle}. Declare it STABLE if it qualifies`)
+      this.#options.log.warn(
+        `every read runs on the primary, because the function ${obstacle}. Declare it STABLE if it qualifies`,
+      )
     if (refusal !== undefined) throw refusal
   }
 
@@ -255,6 +257,6 @@ export class CatalogWatch {
       this.#options.clock.now() + RETRY_PAUSES_MS[Math.min(this.#failures++, isLocked ? 1 : RETRY_PAUSES_MS.length - 1)]!
     if (this.#failures !== 2) return
     const why = isLocked ? 'a migration holds a lock on a view or a table' : (cause as Error).message
-    this.#options.warn(`statements with new names run on the primary, because the catalog cannot be read: ${why}`, cause)
+    this.#options.log.warn(`statements with new names run on the primary, because the catalog cannot be read: ${why}`, cause)
   }
 }
