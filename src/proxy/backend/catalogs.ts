@@ -61,6 +61,7 @@ export class DatabaseCatalog {
       resetConnections,
       queryMany: async (...rest) => own().queryMany(...rest),
       queryBehindMonitor: async (...query) => own().queryBehindMonitor(...query),
+      onMonitor: async work => own().onMonitor(work),
     }
   }
 }

@@ -23,7 +23,7 @@ import { planPositionQuery } from '../send/plan.js'
 import { isFlushed } from '../server/flushed-lsn.js'
 import { observationOf, type PositionRow, type ServerIdentity } from '../server/position-query.js'
 import { withSearchPath } from '../statement/catalog-query.js'
-import type { CatalogQuery, RunCatalogQuery } from '../statement/index.js'
+import type { CatalogQuery, MonitorSession, RunCatalogQuery } from '../statement/index.js'
 import { Connections, PIPELINED } from './connections.js'
 import { DecisionKeeper } from './decision-keeper.js'
 import { DirectConnection } from './direct-connection.js'
@@ -33,6 +33,7 @@ import { lastRows, withKeptPlan } from './kept-plan.js'
 import { onLease, queryLatest } from './latest-query.js'
 import type { Lease, LeaseCallback, OwnLease } from './lease.js'
 import { MonitorConnection } from './monitor-connection.js'
+import { monitorSession } from './monitor-session.js'
 import { PoolProbe } from './pool-probe.js'
 import { Prober } from './prober.js'
 import { SettingsWatch } from './settings-watch.js'
@@ -318,10 +319,19 @@ export class PostgresNode implements EngineNode<Lease> {
    * the pool serves. Rejects if there is neither. `kept`: see `CatalogSource`.
    */
   queryBehindMonitor<R>(text: string, kept?: CatalogQuery | string): Promise<readonly R[]> {
-    // One at a time, so that the monitor never waits behind more than one.
-    const rows = this.#lastBehindMonitor.then(() => this.#queryBehindMonitor<R>(text, kept))
-    this.#lastBehindMonitor = rows.catch(() => {})
-    return rows
+    return this.#behindMonitor(() => this.#queryBehindMonitor<R>(text, kept))
+  }
+
+  /** @internal See `CatalogSource`. */
+  onMonitor<T>(work: (session: MonitorSession) => Promise<T>): Promise<T> {
+    return this.#behindMonitor(() => work(monitorSession(this.#monitor.current, this.#clock)))
+  }
+
+  /** One at a time, so that the monitor never waits behind more than one query. */
+  #behindMonitor<T>(work: () => Promise<T>): Promise<T> {
+    const done = this.#lastBehindMonitor.then(work)
+    this.#lastBehindMonitor = done.catch(() => {})
+    return done
   }
 
   async #queryBehindMonitor<R>(text: string, kept: CatalogQuery | string | undefined): Promise<readonly R[]> {

@@ -16,8 +16,9 @@ import { addBesideLocks, LOCK_NOT_AVAILABLE } from './beside-locks.js'
 import { codeOf } from './error-code.js'
 import { FingerprintChecks } from './fingerprint-checks.js'
 import { type Catalog, NameList, type RunCatalogQuery } from './index.js'
-import { type CatalogSource, Knowledge } from './knowledge.js'
+import { type CatalogSource, type Confirm, Knowledge } from './knowledge.js'
 import { leavesMoreThan } from './reached-use.js'
+import { ReplicaConfirmation } from './replica-confirmation.js'
 
 /** The shortest time between two checks of the fingerprint. With more than 1,000 known objects it grows with their number. */
 const CHECK_EVERY_MS = 400
@@ -52,6 +53,7 @@ export interface CatalogWatchOptions {
 export class CatalogWatch {
   readonly #options: CatalogWatchOptions
   readonly #checks: FingerprintChecks
+  readonly #replicas: ReplicaConfirmation
   #known = new Knowledge()
   #wanted = new NameList()
   #changes = 0
@@ -71,6 +73,7 @@ export class CatalogWatch {
   constructor(options: CatalogWatchOptions) {
     this.#options = options
     this.#checks = new FingerprintChecks(options.clock, (message, cause) => options.log.warn(message, cause))
+    this.#replicas = new ReplicaConfirmation(options.clock, () => this.#sources())
     options.cluster.onChange(node => {
       if (node === this.#learning?.from.node && !node.reachable)
         this.#learning.stop.abort(new Error('its server does not respond'))
@@ -104,6 +107,7 @@ export class CatalogWatch {
   /** To be called after DDL. */
   changed(): void {
     this.#changes++
+    this.#replicas.cancel()
   }
 
   /** To be called when a read lacks certainty. After DDL, the check then begins at once. */
@@ -134,6 +138,7 @@ export class CatalogWatch {
 
   stop(): void {
     this.#isStopped = true
+    this.#replicas.cancel()
     this.#learning?.stop.abort()
     this.#timer?.cancel()
   }
@@ -165,13 +170,23 @@ export class CatalogWatch {
     this.#queriedAt = check.at
     if (source === undefined || catalog.names.size === 0) return
     if (!known.isOutdated) {
-      const matches = await this.#checks.run(known, source, known.changesSeen !== check.changes, this.#countsForMs)
+      const confirm = this.#confirmation(known, source)
+      const matches = await this.#checks.run(known, source, known.changesSeen !== check.changes, this.#countsForMs, confirm)
       if (matches === undefined) return
       known.isOutdated = !matches
       known.checked = check
       known.isPrimarys = source.node.role === 'primary'
     }
     if (known.isOutdated) this.#schedule()
+  }
+
+  /**
+   * Reads wait for a check while the knowledge is not certain, and must not wait for a replica. So a replica is asked only
+   * while the last check still counts, and early enough for the primary to answer in its place.
+   */
+  #confirmation(known: Knowledge, primary: CatalogSource): Confirm {
+    const deadline = known.checked.at + this.#countsForMs - GRACE_MS / 2
+    return async expected => known.changesSeen === this.#changes && this.#replicas.confirms(primary, expected, deadline)
   }
 
   #schedule(): void {

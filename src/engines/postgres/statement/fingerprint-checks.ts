@@ -11,7 +11,7 @@ import { describeError } from '../../../core/support/describe-error.js'
 import { stopwatch } from '../../../core/support/stopwatch.js'
 import { codeOf } from './error-code.js'
 import { CHECK_SETTINGS, type FingerprintRow, LONG_CHECK_MS, LONG_CHECK_SETTINGS, QUICK_CHECK_MS } from './fingerprint-query.js'
-import type { CatalogSource, Knowledge } from './knowledge.js'
+import type { CatalogSource, Confirm, Knowledge } from './knowledge.js'
 
 /** A check of more objects would delay the monitor. */
 const MAX_QUICK_OBJECTS = 5_000
@@ -35,12 +35,18 @@ export class FingerprintChecks {
   }
 
   /** As `Knowledge.matches`, but never rejects. `undefined`: no answer. `countsForMs`: a later answer gives no certainty. */
-  async run(known: Knowledge, source: CatalogSource, isAfterDdl: boolean, countsForMs: number): Promise<boolean | undefined> {
+  async run(
+    known: Knowledge,
+    source: CatalogSource,
+    isAfterDdl: boolean,
+    countsForMs: number,
+    confirm: Confirm,
+  ): Promise<boolean | undefined> {
     if (this.#failed?.node !== source.node) this.#failed = undefined
     else if (this.#clock.now() < this.#failed.retryAt) return undefined
     const stop = stopwatch(this.#clock)
     try {
-      const matches = await known.matches(source, isAfterDdl, select => this.#query(source, select, known.objects))
+      const matches = await known.matches(source, isAfterDdl, select => this.#query(source, select, known.objects), confirm)
       const tookMs = stop()
       if (tookMs < countsForMs) this.#failed = undefined
       else this.#noteFailure(source.node, tookMs, new Error(`a check has taken ${Math.round(tookMs)} ms`))

@@ -42,6 +42,9 @@ const BY_BITMAP = { enable_indexscan: 'off' }
 export const QUICK_CHECK_MS = 500
 export const CHECK_SETTINGS = catalogSettings({ ...BY_BITMAP, statement_timeout: String(QUICK_CHECK_MS) })
 
+/** For a replica. Commit wait needs the replica's polls, which wait behind this query. */
+export const CONFIRMATION_SETTINGS = catalogSettings({ ...BY_BITMAP, statement_timeout: '50' })
+
 /** For a connection of its own. */
 export const LONG_CHECK_MS = 10_000
 export const LONG_CHECK_SETTINGS = catalogSettings({ ...BY_BITMAP, statement_timeout: String(LONG_CHECK_MS) })

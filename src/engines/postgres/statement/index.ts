@@ -8,6 +8,7 @@
  *   monitor's poll, if a transaction has ended since the last one. The monitor's connection keeps its
  *   plan, except behind a pooler. If no fingerprint has matched for a second, all names count as unknown
  *   (`catalog-watch.ts`). A slow check gets its own connection, and a failed one backs off (`fingerprint-checks.ts`).
+ *   A replica that has caught up spares the primary most fingerprints (`replica-confirmation.ts`).
  * - **A long read is parsed without its values** (`statement/long-text.ts`). A text that is still too long
  *   runs as if it could write. Its words decide only how it is counted, and whether a snapshot may run it
  *   (`engines/sql/skim.ts`).
@@ -32,7 +33,7 @@
 export { analyse, unknownStatement } from './analyse.js'
 export { buildCatalog, Catalog, emptyCatalog } from './catalog.js'
 export type { CatalogRow, RunCatalogQuery } from './catalog-query.js'
-export type { CatalogQuery } from './knowledge.js'
+export type { CatalogQuery, MonitorSession } from './knowledge.js'
 export { lookUp } from './look-up.js'
 export { literal, NameList } from './name-list.js'
 export { isParserLoaded, loadParser, parserReplacement } from './parser.js'

@@ -1,5 +1,6 @@
 /** What Tidemark has read of PostgreSQL's catalog, and when that was last found to be true. */
 import type { Node } from '../../../core/node/node.js'
+import type { Observation } from '../../../core/position/timeline.js'
 import { Catalog } from './catalog.js'
 import type { RunCatalogQuery } from './catalog-query.js'
 import { type FingerprintRow, fingerprintSelect, SNAPSHOT_QUERY } from './fingerprint-query.js'
@@ -13,6 +14,22 @@ export interface CatalogQuery {
   readonly select: string
 }
 
+/** The query for the fingerprint of the known names, and its expected result. */
+export interface Fingerprint {
+  readonly select: string
+  readonly sum: bigint
+  readonly objects: number
+}
+
+/** Resolves to true if the primary need not compute this fingerprint. Never rejects. */
+export type Confirm = (expected: Fingerprint) => Promise<boolean>
+
+/** One connection, whose queries all reach the same incarnation of a server. */
+export interface MonitorSession {
+  locate(): Promise<Observation>
+  query<R>(query: CatalogQuery): Promise<readonly R[]>
+}
+
 /** A server whose catalog can be read. */
 export interface CatalogSource {
   readonly node: Node
@@ -21,6 +38,8 @@ export interface CatalogSource {
    * it each time: a name for a text that never changes, or else the text's parts.
    */
   queryBehindMonitor<R>(text: string, kept?: CatalogQuery | string): Promise<readonly R[]>
+  /** Runs quick queries on the monitor's connection. Rejects if there is none, or if it leads through a pooler. */
+  onMonitor?<T>(work: (session: MonitorSession) => Promise<T>): Promise<T>
   /** Runs `work` on a connection of its own. `keepAlive`: whether that keeps the process alive. */
   queryMany<T>(
     work: (query: RunCatalogQuery) => Promise<T>,
@@ -39,7 +58,7 @@ export class Knowledge {
   isOutdated = false
   /** When the last fingerprint that matched was asked for, how much DDL had been sent by then, and for how many names. */
   checked = { at: Number.NEGATIVE_INFINITY, changes: 0, size: 0 }
-  /** Whether that fingerprint was the primary's. A replica may lack migrations. */
+  /** Whether that fingerprint holds for the primary. Any other server may lack migrations. */
   isPrimarys = false
   /** How much DDL had been sent when the first look-up began whose names that fingerprint lacks. */
   changesBeforeUnchecked = 0
@@ -74,8 +93,9 @@ export class Knowledge {
     source: CatalogSource,
     isAfterDdl: boolean,
     query: (select: string) => Promise<readonly FingerprintRow[]>,
+    confirm: Confirm,
   ): Promise<boolean> {
-    const { sum, catalog } = this
+    const { sum, objects, catalog } = this
     const { size } = catalog.names
     const select = fingerprintSelect(catalog.names)
     const [{ snapshot } = {}] = isAfterDdl
@@ -83,8 +103,9 @@ export class Knowledge {
       : await source.queryBehindMonitor<{ snapshot?: string }>(SNAPSHOT_QUERY, 'tidemark_snapshot')
     const at = snapshot && `${source.node.incarnation} ${snapshot} ${size}`
     if (at !== undefined && at === this.#matchedAt) return true
-    const [row] = await query(select)
-    const matches = BigInt(row!.sum) === sum
+
+    const isConfirmed = at !== undefined && (await confirm({ select, sum, objects }))
+    const matches = isConfirmed || BigInt((await query(select))[0]!.sum) === sum
     this.#matchedAt = matches ? at : undefined
     return matches
   }
