@@ -1,4 +1,4 @@
-// Five rows of `relief` with longer rounds, in the form of the README's table. The published figures come from `relief` itself.
+// Five rows of `relief` with longer rounds, in one table. The published figures come from `relief` itself.
 import { HEADLINED, headline } from './relief/tables.mjs'
 import { LAGS, measure } from './relief.mjs'
 

@@ -1,4 +1,5 @@
 // One command for each benchmark.
+import { existsSync } from 'node:fs'
 import { parseArgs } from 'node:util'
 
 const BENCHMARKS = {
@@ -6,7 +7,8 @@ const BENCHMARKS = {
   headline: () => import('./headline.mjs'),
   primary: () => import('./primary.mjs'),
   outage: () => import('./outage.mjs'),
-  // `npm run bench` compiles this one from bench/overhead.
+  // `npm run bench` compiles these two from bench/unleash and bench/overhead.
+  unleash: () => import('../.tmp/bench/unleash/run.js'),
   overhead: () => import('../.tmp/bench/overhead/run.js'),
   latest: () => import('./latest.mjs'),
   entries: () => import('./entries.mjs'),
@@ -20,9 +22,12 @@ const BENCHMARKS = {
 /** The options that only some benchmarks take. */
 const ONLY_FOR = {
   engine: ['overhead'],
-  rounds: ['relief', 'headline', 'primary', 'overhead', 'proxy'],
-  only: ['relief', 'primary', 'outage', 'overhead', 'fleet', 'clients'],
-  rate: ['relief', 'headline', 'primary', 'outage'],
+  rounds: ['unleash', 'relief', 'headline', 'primary', 'overhead', 'proxy'],
+  only: ['unleash', 'relief', 'primary', 'outage', 'overhead', 'fleet', 'clients'],
+  rate: ['unleash', 'relief', 'headline', 'primary', 'outage'],
+  baseline: ['unleash'],
+  keep: ['unleash'],
+  'dry-run': ['unleash'],
 }
 
 const HELP = `Measures Tidemark against other solutions, on a separate test cluster. They alternate within one run.
@@ -30,8 +35,9 @@ const HELP = `Measures Tidemark against other solutions, on a separate test clus
 Usage: npm run bench -- <benchmark> [options]
 
 Benchmarks:
+  unleash   What each mode saves and costs under a real application, which it installs from npm (on Linux)
   relief    How much of the primary's CPU each way to use a replica saves, and the writes that it misses (on Linux)
-  headline  Five rows of relief with longer rounds, in the form of the README's table (on Linux)
+  headline  Five rows of relief with longer rounds, in one table (on Linux)
   primary   The CPU that a process adds to the primary while no replica serves: in a dry run, and at 3 s lag (on Linux)
   outage    Write times, failed and stale pages while a replica is unhealthy, and in a switchover (on Linux)
   overhead  The CPU that Tidemark takes in Node, relative to the driver's own pool (on Linux)
@@ -46,13 +52,18 @@ Benchmarks:
 Options:
       --quick      The same in less time. Use it to try a benchmark, and do not quote its numbers
       --engine E   overhead only: postgres or mysql. Default postgres
-      --rounds N   relief, headline, primary, overhead, proxy: how often each variant is measured
-      --only TEXT  relief, primary, outage, overhead, fleet, clients: just the rows whose names contain TEXT; may be repeated
-      --rate N     relief, headline, primary, outage: pages a second. Lower it if a time is given as 'saturated'
+      --rounds N   unleash, relief, headline, primary, overhead, proxy: how often each variant is measured
+      --only TEXT  unleash, relief, primary, outage, overhead, fleet, clients: just the rows whose names contain TEXT; may be repeated
+      --rate N     unleash, relief, headline, primary, outage: pages a second. Lower it if a time is given as 'saturated'
       --json       Print one JSON object
   -h, --help       Show this
 
-bench/README.md explains each number, and says how long each benchmark takes.
+Options of unleash:
+      --baseline TARBALL  Also measure this other build of Tidemark
+      --keep FOLDER       Install below FOLDER, and keep the installation for the next run
+      --dry-run           Instead of measuring, compare each mode's dry run with the share that the replica then serves
+
+bench/README.md explains each number.
 Exit codes: 0 measured, 1 failed, 2 the command line was not understood.`
 
 function refuse(message) {
@@ -83,6 +94,9 @@ function parsed() {
         rounds: { type: 'string' },
         rate: { type: 'string' },
         only: { type: 'string', multiple: true },
+        baseline: { type: 'string' },
+        keep: { type: 'string' },
+        'dry-run': { type: 'boolean' },
         help: { type: 'boolean', short: 'h', default: false },
       },
     })
@@ -108,11 +122,14 @@ for (const [option, names] of Object.entries(ONLY_FOR)) {
     refuse(`--${option} is for ${new Intl.ListFormat('en-GB').format(names)}`)
 }
 const rounds = wholeNumber('--rounds', values.rounds, 1, 100)
-const rate = wholeNumber('--rate', values.rate, 50, 10_000)
+const rate = wholeNumber('--rate', values.rate, name === 'unleash' ? 5 : 50, 10_000)
 const engine = oneOf('--engine', values.engine, ['postgres', 'mysql'])
+const { quick, only, baseline, keep, 'dry-run': dryRun } = values
+if (baseline !== undefined && !existsSync(baseline))
+  refuse(`--baseline is a tarball from 'npm pack', but '${baseline}' does not exist`)
+if (dryRun && (baseline ?? rounds) !== undefined) refuse('--dry-run takes neither --baseline nor --rounds')
 const { run } = await BENCHMARKS[name]()
 const progress = text => process.stderr.isTTY && process.stderr.write(`\r\x1b[K${text}`)
-const { quick, only } = values
-const { result, table } = await run({ quick, engine, rounds, rate, only, progress })
+const { result, table } = await run({ quick, engine, rounds, rate, only, baseline, keep, dryRun, progress })
 progress('')
 console.log(values.json ? JSON.stringify(result) : table)

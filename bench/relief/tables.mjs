@@ -12,7 +12,7 @@ export const OTHERS = ['always the primary', 'a replica, unchecked', "Rails' rul
 const LIBRARY = ['sessions', 'commit wait', 'latest']
 export const PICTURED = [...OTHERS, ...LIBRARY]
 
-/** The rows of the README's table. */
+/** The rows of the short table. */
 export const HEADLINED = ['always the primary', 'a replica, unchecked', "Rails' rule", 'sessions', 'commit wait']
 
 export const labelOf = option => (OTHERS.includes(option) ? option : `Tidemark, ${option}`)
@@ -39,7 +39,7 @@ export function tables({ rows }) {
   return distinct(rows, 'lagMs').map(tableOf).join('\n\n')
 }
 
-/** The README's table, from the rows of two lags. */
+/** The short table, from the rows of two lags. */
 export function headline({ rows }) {
   const lags = distinct(rows, 'lagMs')
   const lines = HEADLINED.map(option => {

@@ -1,0 +1,31 @@
+/** Compares the result that a dry run logs with the share of reads that the replica serves under the same requests. */
+import { count, percent } from '../markdown.mjs'
+import type { DeploymentOptions } from './deployment.js'
+import { Load } from './load.js'
+import type { Mode, ReadCounts } from './modes.js'
+import { type Stage, withFreshStart } from './turn.js'
+
+export interface Prediction {
+  readonly mode: Mode
+  readonly logged: string
+  readonly served: ReadCounts
+}
+
+export async function checkDryRun(stage: Stage, options: DeploymentOptions): Promise<Prediction> {
+  // A dry run counts from its process's start, so neither run has a separate warmup.
+  const serve = (isDryRun: boolean) =>
+    withFreshStart(stage, { ...options, isDryRun }, async (deployment, mix) => {
+      const { errors } = await new Load(mix, stage.sizes.warmUp, 1).atRate(stage.rate)
+      if (errors.length > 0) throw new Error(`${options.mode}: ${errors.length} requests failed, such as ${errors[0]}`)
+      return { reads: await deployment.reads(), log: await deployment.close() }
+    })
+
+  const { log } = await serve(true)
+  const logged = log.match(/Dry run:.*/g)?.at(-1)
+  if (logged === undefined) throw new Error(`${options.mode}: the dry run logged no result:\n${log}`)
+  return { mode: options.mode, logged, served: (await serve(false)).reads }
+}
+
+export function describePrediction({ mode, logged, served: { onReplica, total } }: Prediction): string {
+  return `${mode}\n  ${logged}\n  With replicas on, they served ${percent(onReplica / total)} of ${count(total)} reads.`
+}

@@ -1,0 +1,58 @@
+/** Installs Unleash in a folder, and each build of Tidemark below it, from a tarball as a user would. */
+import { execFileSync } from 'node:child_process'
+import { copyFileSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+
+export const UNLEASH_VERSION = '8.2.0'
+const PACKAGES = { 'unleash-server': UNLEASH_VERSION, pg: '8', redis: '5' }
+const MIN_NODE = 22
+
+/** An installed build of Tidemark. */
+export interface Build {
+  readonly version: string
+  /** The programs, as paths. */
+  readonly node: string
+  readonly app: string
+  readonly cli: string
+}
+
+/** This Node if Unleash supports it, or else the one that `npm run setup:servers` installs. */
+export function nodeForUnleash(): string {
+  if (Number.parseInt(process.versions.node, 10) >= MIN_NODE) return process.execPath
+  const own = resolve('.tmp/node-24/bin/node')
+  if (existsSync(own)) return own
+  throw new Error(
+    `Unleash needs Node ${MIN_NODE} or newer, not ${process.version}. Switch to one, or run 'npm run setup:servers'`,
+  )
+}
+
+export function installUnleash(folder: string): void {
+  install(folder, PACKAGES)
+}
+
+/** Packs this checkout into the folder, and returns the tarball's path. */
+export function packCheckout(folder: string): string {
+  const output = npm('.', ['pack', '--pack-destination', folder])
+  return join(folder, output.trim().split('\n').at(-1)!)
+}
+
+/** Replaces `folder`, which must be inside Unleash's so that the application finds both packages. */
+export function installBuild(folder: string, tarball: string, node: string): Build {
+  rmSync(folder, { recursive: true, force: true })
+  install(folder, { tidemark: `file:${resolve(tarball)}` })
+
+  const app = join(folder, 'app.js')
+  copyFileSync(new URL('app.js', import.meta.url), app)
+  const { version } = JSON.parse(readFileSync(join(folder, 'node_modules/tidemark/package.json'), 'utf8'))
+  return { version, node, app, cli: join(folder, 'node_modules/.bin/tidemark') }
+}
+
+function install(folder: string, dependencies: Record<string, string>): void {
+  mkdirSync(folder, { recursive: true })
+  writeFileSync(join(folder, 'package.json'), JSON.stringify({ type: 'module', private: true, dependencies }))
+  npm(folder, ['install', '--prefer-offline', '--no-audit', '--no-fund'])
+}
+
+function npm(cwd: string, args: readonly string[]): string {
+  return execFileSync('npm', [...args, '--ignore-scripts', '--loglevel=error'], { cwd, encoding: 'utf8', stdio: 'pipe' })
+}

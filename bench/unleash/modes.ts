@@ -1,0 +1,24 @@
+/** The rows of the benchmark, and the messages between the benchmark and the application's process. */
+
+export const TIDEMARK_MODES = ['sessions', 'sessions, Redis store', 'commit wait', 'proxy, commit wait'] as const
+export const PLAIN = 'always the primary'
+export const UNCHECKED = 'a replica, unchecked'
+
+export type Mode = typeof PLAIN | typeof UNCHECKED | (typeof TIDEMARK_MODES)[number]
+
+export interface AppConfig {
+  readonly mode: Mode
+  readonly primary: string
+  readonly replica: string
+  readonly redis: string | undefined
+  readonly isDryRun: boolean
+  readonly migrates: boolean
+}
+
+/** The application answers each command with its {@link ReadCounts}. */
+export type Command = 'count' | 'flush' | 'close'
+
+export interface ReadCounts {
+  readonly total: number
+  readonly onReplica: number
+}

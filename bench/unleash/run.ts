@@ -1,0 +1,111 @@
+/**
+ * Measures what each mode saves and costs under Unleash, a feature flag server that uses Express and Knex.
+ * Linux only: it reads /proc. bench/README.md describes the method.
+ */
+import { execFileSync, spawnSync } from 'node:child_process'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join, resolve } from 'node:path'
+import { machine, postgresOf } from '../machine.mjs'
+import { isChosen } from '../measure.mjs'
+import type { DeploymentOptions } from './deployment.js'
+import { checkDryRun, describePrediction, type Prediction } from './dry-run.js'
+import { type Build, installBuild, installUnleash, nodeForUnleash, packCheckout, UNLEASH_VERSION } from './install.js'
+import { type Mode, PLAIN, TIDEMARK_MODES, UNCHECKED } from './modes.js'
+import { prepare } from './prepare.js'
+import { labelOf, type Result, type Sizes, type Turn } from './result.js'
+import { withServers } from './servers.js'
+import { tables } from './tables.js'
+import { type Stage, takeTurn } from './turn.js'
+
+interface Options {
+  readonly quick: boolean
+  readonly rounds?: number | undefined
+  readonly rate?: number | undefined
+  readonly only?: readonly string[] | undefined
+  readonly baseline?: string | undefined
+  readonly keep?: string | undefined
+  readonly dryRun?: boolean | undefined
+  readonly progress: (text: string) => void
+}
+
+interface Report {
+  readonly result: object
+  readonly table: string
+}
+
+type Variant = DeploymentOptions & Pick<Turn, 'baseline'>
+
+const RATE = 40
+const FULL: Sizes = { warmUp: 1_500, settle: 200, low: 600, spike: 400 }
+const QUICK: Sizes = { warmUp: 100, settle: 0, low: 100, spike: 100 }
+
+export async function run(options: Options): Promise<Report> {
+  const { quick, baseline, keep, progress, rate = RATE } = options
+  const modes = chooseModes(options)
+  const node = nodeForUnleash()
+  // Dying from the signal would skip the cleanup of the child processes and the folder.
+  for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1))
+
+  progress(`installing Unleash ${UNLEASH_VERSION}`)
+  const folder = keep === undefined ? temporaryFolder() : resolve(keep, 'tidemark-unleash')
+  installUnleash(folder)
+  const build = installBuild(join(folder, 'checkout'), packCheckout(folder), node)
+  const other = baseline === undefined ? undefined : installBuild(join(folder, 'baseline'), baseline, node)
+
+  progress('creating accounts and flags')
+  return withServers(async servers => {
+    const stage = { servers, accounts: await prepare(servers, build), sizes: quick ? QUICK : FULL, rate }
+    if (options.dryRun) return checkDryRuns(stage, variantsOf(modes, build), options)
+    return measure(stage, { mode: PLAIN, build }, variantsOf(modes, build, other), options)
+  })
+}
+
+function chooseModes({ only, dryRun }: Options): Mode[] {
+  const all: readonly Mode[] = dryRun ? TIDEMARK_MODES : [UNCHECKED, ...TIDEMARK_MODES]
+  const modes = all.filter(mode => isChosen(mode, only))
+  if (modes.length === 0) throw new Error(`--only matches no row. The rows are: ${all.join('; ')}`)
+  if (modes.includes('sessions, Redis store') && spawnSync('redis-server', ['--version']).status !== 0)
+    throw new Error("the token store's row needs redis-server. Run 'npm run setup:servers', or choose other rows with --only")
+  return modes
+}
+
+function temporaryFolder(): string {
+  const folder = mkdtempSync(join(tmpdir(), 'tidemark-unleash-'))
+  process.once('exit', () => rmSync(folder, { recursive: true, force: true }))
+  return folder
+}
+
+/** The two builds of a mode follow each other, so that the machine's speed changes little between them. */
+function variantsOf(modes: readonly Mode[], build: Build, other?: Build): Variant[] {
+  return modes.flatMap((mode): Variant[] => {
+    const current = { mode, build }
+    return other === undefined || mode === UNCHECKED ? [current] : [current, { mode, build: other, baseline: other.version }]
+  })
+}
+
+/** The unchanged application runs before and after each round, and every second round has the reverse order. */
+async function measure(stage: Stage, plain: Variant, variants: Variant[], { rounds = 1, progress }: Options): Promise<Report> {
+  const order = [plain]
+  for (let round = 0; round < rounds; round++) order.push(...(round % 2 === 0 ? variants : variants.toReversed()), plain)
+
+  const turns: Turn[] = []
+  for (const variant of order) {
+    progress(`turn ${turns.length + 1} of ${order.length}: ${labelOf(variant)}`)
+    turns.push({ mode: variant.mode, baseline: variant.baseline, ...(await takeTurn(stage, variant)) })
+  }
+
+  const node = execFileSync(plain.build.node, ['--version'], { encoding: 'utf8' }).trim()
+  const where = { ...machine(await postgresOf(stage.servers.cluster)), node }
+  const result: Result = { machine: where, unleash: UNLEASH_VERSION, rate: stage.rate, rounds, sizes: stage.sizes, turns }
+  return { result, table: tables(result) }
+}
+
+async function checkDryRuns(stage: Stage, variants: readonly Variant[], { progress }: Options): Promise<Report> {
+  const predictions: Prediction[] = []
+  for (const variant of variants) {
+    progress(`dry run: ${variant.mode}`)
+    predictions.push(await checkDryRun(stage, variant))
+  }
+  return { result: { predictions }, table: predictions.map(describePrediction).join('\n\n') }
+}
