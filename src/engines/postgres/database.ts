@@ -90,8 +90,7 @@ interface Types extends PostgresSessionTypes {
  *
  * Resolves once every server has responded or failed. An unusable server causes a warning, and is used as soon as it
  * recovers. Rejects with {@link ConfigurationError} if the configuration is invalid or no server is usable. If all servers
- * time out, it makes five attempts before it rejects. That takes about `connectTimeoutMs` (5 000 if unset), plus four times
- * `pollTimeoutMs`.
+ * time out, it makes five attempts before it rejects. That can take about 20 seconds with the default timeouts.
  */
 export async function tidemark(config: TidemarkConfig): Promise<Tidemark> {
   return whenStarted(new Tidemark(config, await loadDriver()))
