@@ -45,7 +45,7 @@ export const SWITCHOVER_MUTANTS: readonly SourceMutant[] = [
     ],
   ]),
   ...mutantsOf('src/core/execution/primary-access.ts', [['write-gets-timeout-twice', 'retry.spentMs', '0', FULL_POOL]]),
-  ...mutantsOf('src/core/read/reading.ts', [['read-gets-timeout-twice', 'this.#read.retry?.spentMs ?? 0', '0', FULL_POOL]]),
+  ...mutantsOf('src/core/read/read-failures.ts', [['read-gets-timeout-twice', 'this.#read.retry?.spentMs ?? 0', '0', FULL_POOL]]),
   ...mutantsOf('src/engines/postgres/connections/connection-check.ts', [
     [
       'early-check-counts-first',

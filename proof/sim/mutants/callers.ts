@@ -7,9 +7,9 @@ function mutant(name: string, breaks: string, edit: Edit): Mutant {
 
 export const CALLER_MUTANTS: readonly Mutant[] = [
   mutant('changes-freely', 'a caller prefers its replica, but may use any server that satisfies the fence', {
-    file: 'src/core/read/reading.js',
-    find: '!callers.allows(callerRead, source)',
-    replace: 'false',
+    file: 'src/core/read/read-order.js',
+    find: 'this.#callers.allows(ofCaller, source)',
+    replace: 'true',
   }),
   mutant('trusts-an-earlier-position', 'a position from before an answer counts as including that answer', {
     file: 'src/core/commit-wait/callers.js',

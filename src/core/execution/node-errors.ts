@@ -3,6 +3,7 @@ import type { Cluster } from '../cluster/cluster.js'
 import type { Monitor } from '../cluster/monitor.js'
 import type { Node } from '../node/node.js'
 import { Reroute } from '../routing/reroute.js'
+import { untilAborted } from '../support/until-aborted.js'
 import { markConnectError } from './connect-errors.js'
 import type { Engine } from './engine.js'
 
@@ -41,4 +42,12 @@ export function rerouted(error: unknown, node: Node, connecting: boolean, contex
   if (reason !== undefined) return new Reroute(reason, error)
   // No connection could be had here, for whatever reason. Another node may have one.
   return connecting ? new Reroute('unreachable', error) : error
+}
+
+/** Brings `cluster.writable` up to date, after a failure that does not prove that the primary is down. */
+export async function checkPrimary(
+  { cluster, monitor }: Pick<NodeErrorsContext, 'cluster' | 'monitor'>,
+  signal: AbortSignal | undefined,
+): Promise<void> {
+  if (cluster.writable) await untilAborted(monitor.poll(cluster.primary!), signal)
 }

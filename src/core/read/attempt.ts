@@ -8,7 +8,7 @@ import type { Position } from '../position/position.js'
 import { type Fence, isOvertaken, isReplaced, NO_FENCE } from '../routing/fence.js'
 import type { Stop } from '../routing/router.js'
 import type { Walk } from '../routing/walk.js'
-import type { Bookmark, Source } from '../session/bookmark.js'
+import type { Source } from '../session/bookmark.js'
 import { covers, isOfUnknownTimeline, type ReadAnswer, type SentRead } from './read-form.js'
 
 /** A read's attempt at one destination. Each step adds its result. After a failure, the read begins a new attempt. */
@@ -23,7 +23,6 @@ export interface Attempt<L extends Lease> {
 export interface Pass<L extends Lease> extends SentRead, NodeLease<L> {
   readonly kind: 'pass'
   readonly source: Source
-  readonly bookmark: Bookmark | undefined
   /** A position that the read is certain to see (`readFloor`). Unrelated to `fence.floor`. */
   readonly floor: Position | undefined
   readonly staleMs: number | undefined

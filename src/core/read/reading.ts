@@ -30,37 +30,29 @@
  * 1. This file, then `reads.ts`, which calls both halves.
  * 2. `read-request.ts` (step 1), `still-serves.ts` (step 4) and `attempt.ts` (step 5).
  * 3. `read-form.ts`: which position queries travel with the read.
- * 4. `request-order.ts`: what an HTTP request's earlier reads add to the fence.
+ * 4. `read-order.ts`: what the caller's earlier reads add to the fence. `read-failures.ts`: what follows a failed attempt.
  * 5. The special cases: `gather.ts` (quorums), `own-values.ts` (the session cache), `read-on-primary.ts`.
  */
 
-import type { CallerRead } from '../commit-wait/callers.js'
 import type { Outcome } from '../events/outcome.js'
 import type { EngineNode, Lease } from '../execution/engine.js'
 import type { NodeLease } from '../execution/execution-context.js'
-import type { FailoverRetry } from '../execution/failover-retry.js'
-import { isLostExecution, LostExecutions } from '../execution/lost-executions.js'
-import { rerouted } from '../execution/node-errors.js'
-import { isForReplicasOnly, type PrimaryRetry } from '../execution/replica-errors.js'
 import type { Node } from '../node/node.js'
-import { NotReadyError } from '../routing/degrade.js'
-import { type Fence, isOvertaken, opens } from '../routing/fence.js'
+import { type Fence, isOvertaken } from '../routing/fence.js'
 import type { Cached, CacheEntry, Gather } from '../routing/ladder.js'
-import { NotServedError } from '../routing/not-served-error.js'
-import { usesPrimary } from '../routing/primary.js'
-import { reasonWithoutReplicas } from '../routing/replicas-off.js'
 import { Reroute } from '../routing/reroute.js'
 import type { Stop } from '../routing/router.js'
-import { Walk } from '../routing/walk.js'
+import { type Restart, Walk } from '../routing/walk.js'
 import { type Source, sourceOf } from '../session/bookmark.js'
 import { returnController, takeController } from '../support/spare-controllers.js'
 import { untilAborted } from '../support/until-aborted.js'
 import { type Attempt, fenceOfAttempt, mayBeStale, type Pass } from './attempt.js'
 import { leaveIfUnfit, pollServerIfDue } from './balanced-connection.js'
 import { gatherFreshest } from './gather.js'
+import { ReadFailures } from './read-failures.js'
 import { enterRead, formOf, type ReadAnswer, readFloor } from './read-form.js'
-import { fenceFor, ladderFor, type ReadingParts, requestFor, type WantedRead } from './read-request.js'
-import { beginRequestRead, type RequestRead } from './request-order.js'
+import { ReadOrder } from './read-order.js'
+import { fenceFor, type ReadingParts, type WantedRead } from './read-request.js'
 import { stillServes } from './still-serves.js'
 
 export type { Pass, ReadingParts, WantedRead }
@@ -72,27 +64,19 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
   readonly #parts: ReadingParts<L, N>
   readonly #read: WantedRead
   readonly #cached: CacheEntry | undefined
-  readonly #callerRead: CallerRead | undefined
+  readonly #order: ReadOrder<L, N>
+  readonly #failures: ReadFailures<L, N>
   /** Set once the fence is known. */
   #walk: Walk | undefined
   /** Set while the read has a destination. */
   #attempt: Attempt<L> | undefined
-  /** The timeline of the primary that the read has waited for as its last resort. */
-  #awaitedTimeline: string | undefined
-  /** Set for a read of an HTTP request with sessions. */
-  #requestRead: RequestRead | undefined
-  /** Set once a replica has answered with an error that the primary may not have. */
-  #primaryRetry: PrimaryRetry | undefined
 
   constructor(parts: ReadingParts<L, N>, read: WantedRead, cached?: CacheEntry) {
-    const { session, options, needs } = read
-    const bookmark = options.bookmark ?? session?.bookmark
-    const isBound = needs.guarantee === 'commit-wait' || (needs.guarantee !== 'latest' && options.bookmark !== undefined)
-
     this.#parts = parts
     this.#read = read
     this.#cached = cached
-    this.#callerRead = bookmark && parts.latest.callers.beginRead(bookmark, isBound)
+    this.#order = new ReadOrder(parts, read)
+    this.#failures = new ReadFailures(parts, read)
   }
 
   /**
@@ -102,32 +86,35 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
   choose(): Pass<L> | Cached | Promise<unknown> {
     const { cluster, router } = this.#parts.context
 
+    // 1. Compute the fence.
     const walk = this.#walk ?? this.#computeFence()
     if (!(walk instanceof Walk)) return walk
 
     for (;;) {
-      const hasFailedOver = this.#awaitedTimeline !== undefined && this.#awaitedTimeline !== cluster.lineage
-      if (hasFailedOver) return this.#recomputeFence(walk)
-      if (this.#requestRead?.mayLackPrimary) return this.#lowerFence(walk, this.#requestRead)
+      const withNewFence = this.#failures.checkFence(walk)
+      if (withNewFence !== undefined) return this.#restart(walk, withNewFence)
 
+      // 2. Walk down the ladder.
       const stop = this.#attempt?.stop ?? router.next(walk)
       if (stop instanceof Promise) return stop.then(known => this.#beginAttempt(walk, known))
 
       const attempt = this.#attempt ?? this.#beginAttempt(walk, stop)
       const awaitsPrimary = walk.isLastResort && fenceOfAttempt(attempt).kind !== 'possibly-lost'
-      if (awaitsPrimary) this.#awaitedTimeline = cluster.lineage
+      if (awaitsPrimary) walk.awaitedTimeline = cluster.lineage
       if (stop.to.kind === 'cached') return stop.to
 
-      // Checked before connecting, so that the read does not queue for a replica that it cannot use.
-      const raising = stop.to.kind === 'node' && !attempt.connection && this.#raiseForRequest(attempt, sourceOf(stop.to, stop.to))
-      if (raising) return raising
+      const withHigherFence = this.#order.checkBeforeConnecting(attempt)
+      if (withHigherFence !== undefined) return this.#restart(walk, withHigherFence)
 
       try {
+        // 3. Get a connection.
         const connection = attempt.connection ?? this.#connect(attempt, stop.to)
-        if ('lease' in connection) return this.#check(attempt, connection)
-        return connection.catch(error => this.#failAttempt(error))
+        if (!('lease' in connection)) return connection.catch(error => this.fail(error))
+
+        // 4. Check that the node may still serve.
+        return this.#check(attempt, connection)
       } catch (error) {
-        this.#failAttempt(error)
+        this.fail(error)
       }
     }
   }
@@ -137,27 +124,38 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     const attempt = this.#currentAttempt()
     const { stop, pass } = attempt
 
-    // A cached value has no pass, and a transaction judges its own reads.
-    if (pass?.use !== undefined) {
-      try {
-        if (mayBeStale(pass, answer, stop.rung.fenced, this.#parts.context.cluster)) throw new Reroute('not-caught-up')
-        this.#noteSeen(pass, answer)
-      } catch (error) {
-        this.fail(error)
-        return undefined
-      }
+    // 5. Judge the answer. A cached value has no pass, and a transaction judges its own reads.
+    if (pass?.use !== undefined && mayBeStale(pass, answer, stop.rung.fenced, this.#parts.context.cluster)) {
+      this.fail(new Reroute('not-caught-up'))
+      return undefined
     }
 
-    if (pass !== undefined) this.#requestRead?.saw(pass.source)
+    // 6. Note what was seen, and count the read.
+    if (pass !== undefined) this.#noteAnswer(pass, answer)
     if (stop.keepSlot !== undefined) this.#read.options.onMoved?.(stop.keepSlot())
-    if (this.#primaryRetry && pass?.node.role === 'primary') this.#parts.replicaErrors.logSuccess(this.#primaryRetry)
     this.#endAttempt(attempt)
     return this.#reportOutcome(attempt)
   }
 
+  /** The attempt has failed. Throws unless another node may serve: the caller must then {@link choose} again. */
+  fail(error: unknown): void {
+    const attempt = this.#currentAttempt()
+    const { walk, stop, pass } = attempt
+    const failure = pass?.use === undefined ? error : this.#failures.afterSend(error, walk, pass.use)
+
+    this.#endAttempt(attempt)
+    this.#failures.moveOn(failure, walk, stop)
+  }
+
+  /** @internal For the error that has ended the read: see {@link ReadFailures.startOver}. */
+  startOver(error: unknown): Promise<void> | undefined {
+    if (this.#walk === undefined) throw error
+    return this.#failures.startOver(error, this.#walk)
+  }
+
   /** @internal For a read whose rows reach the caller before its `answer` is whole. */
-  stream<R>({ bookmark, source }: Pass<L>, answer: Promise<R>): Promise<R> {
-    return this.#parts.latest.callers.stream(bookmark, source, this.#requestRead?.stream(source, answer) ?? answer)
+  stream<R>({ source }: Pass<L>, answer: Promise<R>): Promise<R> {
+    return this.#order.stream(source, answer)
   }
 
   /** For the proxy: times a read, to detect an overloaded replica. Call it on sending, and the returned function at the end. */
@@ -167,47 +165,6 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
 
     const { stop, pass } = this.#currentAttempt()
     return pass && this.#parts.context.router.overload.time(statement, pass.node, stop.left)
-  }
-
-  /** The attempt has failed. Throws unless another node may serve: the caller must then {@link choose} again. */
-  fail(error: unknown): void {
-    const use = this.#attempt?.pass?.use
-    if (use !== undefined && isLostExecution(error, this.#parts.context.engine)) this.#countLost(use.node)
-
-    if (use === undefined) this.#failAttempt(error)
-    else if (use.successor === undefined) this.#failAttempt(this.#rerouteFor(error, use.node))
-    // Another server took over. If it has the same address, it may serve the read.
-    else this.#failAttempt(new Reroute(use.successor === use.node.id ? 'new-incarnation' : 'unreachable', error))
-  }
-
-  /** @internal The error for the caller of a read that has ended. If no primary could retry it, that is the replica's error. */
-  finalError(error: unknown): unknown {
-    const isEndOfLadder = error instanceof NotServedError || error instanceof NotReadyError
-    return isEndOfLadder && this.#primaryRetry !== undefined ? this.#primaryRetry.cause : error
-  }
-
-  /** @internal Whether the read needed the primary only for a floor or its request's order, and the primary has failed since. */
-  mayDropFloor(error: unknown): boolean {
-    const isNotServed = error instanceof NotServedError
-    const floor = this.#walk?.request.fence.floor
-    const wasBlocked = isNotServed && (floor === 'blocks' || floor === 'expired')
-    const wasRaised = (isNotServed || error instanceof NotReadyError) && this.#requestRead?.ownFence !== undefined
-    return (wasBlocked || wasRaised) && !this.#parts.context.cluster.writable
-  }
-
-  /** @internal After an error that has ended the read: resolves when it may start over on the next primary, or else rejects. */
-  async waitForPrimary(error: unknown, retry: FailoverRetry): Promise<void> {
-    const { cluster, router } = this.#parts.context
-    const { needs, options } = this.#read
-    const walk = this.#walk
-    if (walk === undefined || !(error instanceof NotServedError)) throw error
-
-    const fallsBack = needs.fallsBack && !cluster.writable
-    const mayWait = !fallsBack && walk.lost?.allowsPrimary !== false && walk.request.ladder.some(usesPrimary)
-    if (mayWait && (await retry.afterError(error, options.signal))) return
-
-    router.publishRefusal(walk, error)
-    throw error
   }
 
   /** See `balanced-connection.ts`. A caller with sockets of its own calls this before it sends. */
@@ -224,79 +181,20 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
   }
 
   #beginWalk(fence: Fence): Walk {
-    const { context, latest } = this.#parts
-    if (this.#callerRead !== undefined) latest.callers.prepare(this.#callerRead, fence)
+    this.#walk = this.#order.beginWalk(fence, this.#cached)
+    this.#failures.prepare(this.#walk)
+    if (this.#parts.context.useReplicas === false) this.#order.predict(this.#walk)
+    return this.#walk
+  }
 
-    this.#requestRead = beginRequestRead(this.#read, this.#parts)
-
-    const walk = new Walk(requestFor(this.#read, fence, context, this.#callerRead?.bookmark, this.#cached, this.#requestRead))
-    walk.slotWaitMs = this.#read.retry?.spentMs ?? 0
-    walk.lost = this.#read.lost
-    this.#walk = walk
-    this.#skipFailedSetups(walk)
-
-    if (context.useReplicas === false) {
-      const withReplicas = { ...walk.request, ladder: ladderFor(this.#read, context, true) }
-      const reason = reasonWithoutReplicas(withReplicas, context.router, context.commitWaitMs)
-      walk.primaryReason = this.#requestRead?.predict(reason) ?? reason
+  /** Gives up a destination to which the read has not been sent, and starts the ladder again with another fence. */
+  async #restart(walk: Walk, findFence: Restart): Promise<void> {
+    if (this.#attempt !== undefined) {
+      this.#attempt.connection?.lease.release()
+      this.#endAttempt(this.#attempt)
     }
-    return walk
-  }
 
-  /** A read that the primary cannot take over still tries such a replica, since the alternative is to fail. */
-  #skipFailedSetups(walk: Walk): void {
-    const { context, failedSetups } = this.#parts
-    const { fence, ladder } = walk.request
-    const paused = failedSetups.paused()
-    if (!paused?.length || !context.cluster.writable || isForReplicasOnly(undefined, ladder)) return
-
-    for (const node of paused) walk.exclude(node)
-
-    const wouldHaveServed = ladder.some(rung => !rung.fallback) && paused.some(node => node.balanced || opens(fence, node))
-    if (wouldHaveServed) walk.primaryReason = 'replica-failed'
-  }
-
-  /**
-   * The wait for a silent primary has ended in a failover. Before the new primary serves, this checks which of the session's
-   * writes it has.
-   */
-  async #recomputeFence(walk: Walk): Promise<void> {
-    this.#abandonAttempt()
-    this.#requestRead?.lower()
-
-    const fence = await untilAborted(Promise.resolve(fenceFor(this.#read, this.#parts)), this.#read.options.signal)
-    walk.request = { ...walk.request, fence, cached: undefined }
-    walk.restartAt(0)
-  }
-
-  /** If `source` may lack something that the read's HTTP request has seen, starts the read again with a higher fence. */
-  #raiseForRequest(attempt: Attempt<L>, source: Source): Promise<void> | undefined {
-    const { walk, stop } = attempt
-    if (!stop.rung.fenced || this.#requestRead?.allows(source) !== false) return undefined
-
-    this.#abandonAttempt()
-    return this.#requestRead.raise(walk, source)
-  }
-
-  /** See `Use.leavesPrimary`. A stream could not start again. */
-  #leavesPrimary(): (() => boolean) | undefined {
-    const requestRead = this.#requestRead
-    if (requestRead?.ownFence === undefined || this.#read.options.isStream) return undefined
-    return () => requestRead.hasReplicaForOwnFence(this.#walk!)
-  }
-
-  #lowerFence(walk: Walk, requestRead: RequestRead): Promise<void> {
-    this.#abandonAttempt()
-    return requestRead.restoreFence(walk)
-  }
-
-  /** Gives up the present destination, if any, before the read has been sent there. */
-  #abandonAttempt(): void {
-    this.#awaitedTimeline = undefined
-    if (this.#attempt === undefined) return
-
-    this.#attempt.connection?.lease.release()
-    this.#endAttempt(this.#attempt)
+    walk.restartWith(await findFence())
   }
 
   /** Step 2 has found a destination. */
@@ -314,9 +212,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
   #connect(attempt: Attempt<L>, to: Node | Gather): Connecting<L> {
     if (to.kind === 'gather') return this.#connectToFreshest(attempt, to)
 
-    // Noted at once, so that the caller's parallel reads choose the same replica.
-    if (this.#callerRead !== undefined && to.role === 'replica') this.#callerRead.bookmark.replica = to
-
+    this.#order.prefer(to)
     const pool = this.#parts.context.nodes.get(to)!
     const lease = pool.take()
     if (lease === undefined) return this.#waitForConnection(attempt, to, pool)
@@ -328,6 +224,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     const { context, inFlight } = this.#parts
     const { signal } = this.#read.options
     const { walk, stop } = attempt
+    const leavesPrimary = this.#failures.leavesPrimary(walk)
     const wait = takeController()
 
     let moved: Promise<unknown> | undefined
@@ -342,9 +239,9 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
 
     let lease: L | undefined
     try {
-      lease = await inFlight.arrival(node, own => this.#acquire(attempt, node, pool, own), signal, wait, this.#leavesPrimary())
+      lease = await inFlight.arrival(node, own => this.#acquire(attempt, node, pool, own), signal, wait, leavesPrimary)
     } catch (error) {
-      if (moved === undefined) throw signal?.aborted ? error : this.#connectFailed(error, node)
+      if (moved === undefined) throw signal?.aborted ? error : this.#failures.afterConnect(error, node)
     } finally {
       unwatch?.(lease !== undefined)
       returnController(wait)
@@ -357,13 +254,6 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     if (lease === undefined) throw new Reroute(node.reachable ? 'new-incarnation' : 'unreachable')
     this.#parts.failedSetups.noteSuccess(node)
     return this.#keepConnection(attempt, { node, lease })
-  }
-
-  #connectFailed(error: unknown, node: Node): unknown {
-    const { context, failedSetups } = this.#parts
-    const reroute = rerouted(error, node, true, context)
-    if (reroute !== error && context.cluster.nodes.includes(node)) failedSetups.noteFailure(node, error)
-    return reroute
   }
 
   /** Asks the pool for a connection. Retries after a timeout while a busy replica's queue advances (`overload.ts`). */
@@ -400,7 +290,6 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
   /** Step 4. Unless it returns a pass, it has released the connection. */
   #check(attempt: Attempt<L>, connection: NodeLease<L>): Pass<L> | Promise<void> {
     const { cluster } = this.#parts.context
-    const { callers } = this.#parts.latest
     const { rung, to } = attempt.stop
     const { node, lease } = connection
     const fence = fenceOfAttempt(attempt)
@@ -415,21 +304,14 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     }
 
     const source = (node.balanced && this.#read.options.serverBehind?.(node)) || sourceOf(node, lease)
-    const callerRead = this.#callerRead
-    const mayGoBackwards = rung.fenced && callerRead !== undefined && !callers.allows(callerRead, source)
-    if (mayGoBackwards) {
-      lease.release()
-      return this.#raiseFence(attempt.walk, callerRead, source).finally(() => this.#endAttempt(attempt))
-    }
+    const withHigherFence = this.#order.check(attempt, source)
+    if (withHigherFence !== undefined) return this.#restart(attempt.walk, withHigherFence)
 
-    const raising = this.#raiseForRequest(attempt, source)
-    if (raising !== undefined) return raising
-
-    attempt.pass = this.#issuePass(connection, fence, source)
+    attempt.pass = this.#issuePass(attempt.walk, connection, fence, source)
     return attempt.pass
   }
 
-  #issuePass({ node, lease }: NodeLease<L>, fence: Fence, source: Source): Pass<L> {
+  #issuePass(walk: Walk, { node, lease }: NodeLease<L>, fence: Fence, source: Source): Pass<L> {
     const { session, isTransaction } = this.#read
     const { clock, cluster } = this.#parts.context
 
@@ -439,38 +321,22 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
       lease,
       fence,
       source,
-      bookmark: this.#callerRead?.bookmark,
       form: formOf(fence, session, node.balanced, node === cluster.primary),
       lineage: node.lineage,
       doubts: session?.causal.doubts ?? 0,
       floor: session && readFloor(node, cluster),
       staleMs: session && cluster.stalenessMs(node, clock.now()),
-      use: isTransaction ? undefined : this.#parts.inFlight.enter(node, lease, true, this.#leavesPrimary()),
+      use: isTransaction ? undefined : this.#parts.inFlight.enter(node, lease, true, this.#failures.leavesPrimary(walk)),
     }
   }
 
-  /** Puts the read back on its first rung, with a fence that includes what its caller has seen. */
-  async #raiseFence(walk: Walk, callerRead: CallerRead, source: Source): Promise<void> {
-    const { session, options } = this.#read
-    const { context, latest } = this.#parts
-    const { request } = walk
-
-    const startedAt = context.clock.now()
-    const raised = await latest.callers.raise(callerRead, source, request.fence, options.signal)
-    walk.waitedMs += context.clock.now() - startedAt
-
-    const fence = raised ?? (await untilAborted(Promise.resolve(latest.of(session, options, request.ladder)), options.signal))
-    this.#requestRead?.lower()
-    walk.request = { ...request, fence }
-    walk.restartAt(0)
-  }
-
   /** Step 6. */
-  #noteSeen(pass: Pass<L>, answer: ReadAnswer<unknown>): void {
-    if (pass.bookmark !== undefined) this.#parts.latest.callers.saw(pass.bookmark, pass.source)
+  #noteAnswer(pass: Pass<L>, answer: ReadAnswer<unknown>): void {
+    this.#order.saw(pass.source)
+    this.#failures.served(pass.node)
 
-    const { session } = this.#read
-    if (session === undefined) return
+    const { session, isTransaction } = this.#read
+    if (session === undefined || isTransaction) return
     enterRead(session, pass, answer)
     session.served.readFrom(pass.floor, pass.staleMs)
   }
@@ -483,37 +349,6 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     if (session !== undefined) session.lastOutcome = outcome
     options.onServed?.(outcome)
     return outcome
-  }
-
-  #countLost(node: Node): void {
-    const { walk } = this.#currentAttempt()
-    const lost = this.#read.lost ?? new LostExecutions()
-    if (node === walk.triedPrimary) lost.addPrimary()
-    else lost.addReplica(node)
-
-    this.#read.lost = lost
-    walk.lost = lost
-  }
-
-  /** Returns a `Reroute` if another node may run a read that was sent to `node`. Otherwise returns the error itself. */
-  #rerouteFor(error: unknown, node: Node): unknown {
-    const { context, replicaErrors } = this.#parts
-    const mayRetry = !isForReplicasOnly(this.#read.options.on, this.#currentAttempt().walk.request.ladder)
-    const retry = mayRetry && this.#primaryRetry === undefined ? replicaErrors.retryFor(error, node) : undefined
-
-    this.#primaryRetry ??= retry
-    return retry ?? rerouted(error, node, false, context)
-  }
-
-  /** Throws unless another node may serve. It looks the attempt up, because the read may have moved while it waited. */
-  #failAttempt(error: unknown): void {
-    const attempt = this.#currentAttempt()
-    const { cluster, router } = this.#parts.context
-    this.#endAttempt(attempt)
-
-    const isUnreachable = error instanceof Reroute && error.reason === 'unreachable'
-    if (isUnreachable && attempt.stop.to === cluster.primary) this.#requestRead?.doubtPrimary()
-    router.failed(attempt.walk, attempt.stop, error)
   }
 
   /** Stops counting the read as in flight, and frees its slot. Does not release the connection. */

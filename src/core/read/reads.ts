@@ -106,10 +106,10 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
 
   /** Starts a read over on the next primary, with a new fence and without its cached value. Otherwise rejects with `error`. */
   async #retry<R>(read: Read<L, R>, reading: Reading<L, N>, error: unknown): Promise<R> {
-    if (reading.mayDropFloor(error)) return this.read(read)
-    if (read.retry === undefined) throw reading.finalError(error)
+    const waiting = reading.startOver(error)
+    if (waiting === undefined) return this.read(read)
 
-    await reading.waitForPrimary(error, read.retry).catch(final => Promise.reject(reading.finalError(final)))
+    await waiting
     return this.#parts.whenReady(read.session, read.options.signal, () => this.read(read))
   }
 

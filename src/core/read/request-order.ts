@@ -25,15 +25,15 @@
 import type { CallerRead, Callers } from '../commit-wait/callers.js'
 import type { CommitWaitContext } from '../commit-wait/context.js'
 import type { PrimaryReason } from '../events/primary-reason.js'
+import { checkPrimary } from '../execution/node-errors.js'
 import type { Node } from '../node/node.js'
 import { Position } from '../position/position.js'
 import { entriesOf, type Fence, opens, splitPosition } from '../routing/fence.js'
 import { isReadable } from '../routing/pick-replica.js'
 import { fallsBackToPrimary } from '../routing/primary.js'
-import type { Walk } from '../routing/walk.js'
+import type { FenceChange, Raise, Walk } from '../routing/walk.js'
 import { Bookmark, type Ceiling, neededOn, type Source } from '../session/bookmark.js'
 import type { Session } from '../session/session.js'
-import { untilAborted } from '../support/until-aborted.js'
 import type { ScopeId } from '../token/scope.js'
 import { type Ladders, ladderFor, type WantedRead } from './read-request.js'
 
@@ -101,15 +101,12 @@ export function beginRequestRead(read: WantedRead, { context, latest }: Parts): 
 
 /** One read of a request. */
 export class RequestRead {
-  /** The read's own fence, while a higher one replaces it. */
-  ownFence: Fence | undefined
   readonly #context: CommitWaitContext
   readonly #callers: Callers
   readonly #read: CallerRead
   readonly #firstReadAt: number
   /** In a dry run: the primary only stands in for a replica. */
   #standsIn = false
-  #doubtsPrimary = false
 
   /** Without `isBound`, the read may go to any server, and only binds later reads. */
   constructor(context: CommitWaitContext, callers: Callers, bookmark: Bookmark, isBound: boolean) {
@@ -121,72 +118,25 @@ export class RequestRead {
   }
 
   /** Whether a server that satisfies the read's present fence may serve it. A `Node` stands for its last known incarnation. */
-  allows(server: Source | Node): boolean {
-    const { seen, fenced } = this.#read
-    if (seen === undefined || fenced === seen.all || !this.#context.cluster.writable) return true
+  allows(server: Source | Node, raise?: Raise): boolean {
+    const { seen } = this.#read
+    if (seen === undefined || raise?.ceiling === seen.all || !this.#context.cluster.writable) return true
 
-    const node = 'node' in server ? server.node : server
-    return this.#callers.allows(this.#read, requestSourceOf({ node, incarnation: server.incarnation }))
+    const source = requestSourceOf({ node: 'node' in server ? server.node : server, incarnation: server.incarnation })
+    return raise?.ceiling === neededOn(source, seen) || this.#callers.allows(this.#read, source)
   }
 
-  /** For a read that {@link allows} has kept from `source`: starts it again with a higher fence. Rejects only at its signal. */
-  async raise(walk: Walk, source: Source): Promise<void> {
+  /** The higher fence for a read that {@link allows} has kept from `source`. Rejects only at its signal. */
+  async raise(walk: Walk, source: Source): Promise<FenceChange> {
     const { clock } = this.#context
-    const { request } = walk
-    const needed = neededOn(requestSourceOf(source), this.#read.seen)!
+    const { fence, raise, signal } = walk.request
+    const ceiling = neededOn(requestSourceOf(source), this.#read.seen)!
 
     const startedAt = clock.now()
-    await this.#queryIfDue(source.node, needed, request.signal)
+    await this.#queryIfDue(source.node, ceiling, signal)
     walk.waitedMs += clock.now() - startedAt
 
-    this.ownFence ??= request.fence
-    this.#read.fenced = needed
-    walk.request = { ...request, fence: this.#join(request.fence, needed) }
-    walk.restartAt(0)
-  }
-
-  /** Call it when the read's connection to the primary has broken, or could not be opened. */
-  doubtPrimary(): void {
-    this.#doubtsPrimary = true
-  }
-
-  /** Whether the read has a raised fence, and the primary is or may be down. Call {@link restoreFence} then. */
-  get mayLackPrimary(): boolean {
-    return this.ownFence !== undefined && (this.#doubtsPrimary || !this.#context.cluster.writable)
-  }
-
-  /** Whether a replica may serve the read after {@link restoreFence}. */
-  hasReplicaForOwnFence({ excluded }: Walk): boolean {
-    const { ownFence } = this
-    if (ownFence === undefined) return false
-
-    return this.#context.cluster.nodes.some(node =>
-      node.balanced ? isReadable(node, undefined) : isReadable(node, excluded) && opens(ownFence, node),
-    )
-  }
-
-  /**
-   * Starts the read again with its own fence. A broken connection does not prove that the primary is down, so the monitor
-   * checks that first. If the primary answers, the fence is raised again, and the primary gets another attempt. Otherwise it
-   * remains the last resort.
-   */
-  async restoreFence(walk: Walk): Promise<void> {
-    const { cluster } = this.#context
-    const { request } = walk
-    await this.#checkPrimary(request.signal)
-
-    this.#doubtsPrimary = false
-    // A balanced address may have missed only the raised fence.
-    for (const node of cluster.nodes) if (node === cluster.primary || node.balanced) walk.excluded?.delete(node)
-    walk.request = { ...request, fence: this.ownFence ?? request.fence }
-    walk.restartAt(0)
-    this.lower()
-  }
-
-  /** Call it when the read gets a fence that {@link raise} has not made. */
-  lower(): void {
-    this.ownFence = undefined
-    this.#read.fenced = undefined
+    return { fence: this.#join(fence, ceiling), raise: { ceiling, withoutPrimary: raise?.withoutPrimary ?? fence } }
   }
 
   /** In a dry run: corrects the `reason` that the read's own fence predicts. It sends no position query. */
@@ -224,7 +174,7 @@ export class RequestRead {
     if (limitMs > 0) bookmark.waitsFrom = bookmark.queriesFrom
 
     // If the primary has just gone silent, the read must not be sent there.
-    if (this.#callers.positionOf(ceiling) === undefined) await this.#checkPrimary(signal)
+    if (this.#callers.positionOf(ceiling) === undefined) await checkPrimary(this.#context, signal)
   }
 
   /** How long the read may wait for `replica`. 0: a wait would be useless, or too long for this request. */
@@ -238,12 +188,6 @@ export class RequestRead {
     const isLong = readingMs >= MAX_WAIT_MS || (run > SHORT_PAGE_READS && readingMs >= replica.lagMs)
     // The lag alone would leave no time for the poll that reports the arrival.
     return isLong ? Math.min(MAX_WAIT_MS, 2 * readingMs) : 0
-  }
-
-  /** Brings `cluster.writable` up to date. */
-  async #checkPrimary(signal: AbortSignal | undefined): Promise<void> {
-    const { cluster, monitor } = this.#context
-    if (cluster.writable) await untilAborted(monitor.poll(cluster.primary!), signal)
   }
 
   #join(fence: Fence, ceiling: Ceiling): Fence {

@@ -114,7 +114,7 @@ export class Moves {
   #toReplica(walk: Walk, rung: Rung, hasRoom: (node: Node) => boolean): Stop | undefined {
     const excluded = new Set(walk.excluded)
     for (const node of this.#router.cluster.nodes) {
-      const isOlder = walk.request.order?.allows(node) === false
+      const isOlder = walk.request.order?.allows(node, walk.request.raise) === false
       if (node.role === 'replica' && (isOlder || this.#avoids(walk, rung, node) || !hasRoom(node))) excluded.add(node)
     }
 

@@ -351,10 +351,11 @@ export class Router {
  * If `chosen` may be older than what the read's request has seen, returns another replica that the rung accepts and that is
  * not. Otherwise a request would end up on the primary whenever the rung's choice changes, as between two stuck replicas.
  */
-function replicaInOrder({ request: { order } }: Walk, rung: Rung, chosen: Node, situation: Situation): Node | undefined {
-  if (order === undefined || order.allows(chosen)) return undefined
+function replicaInOrder({ request }: Walk, rung: Rung, chosen: Node, situation: Situation): Node | undefined {
+  const { order, raise } = request
+  if (order === undefined || order.allows(chosen, raise)) return undefined
 
-  const older = situation.cluster.nodes.filter(node => !order.allows(node))
+  const older = situation.cluster.nodes.filter(node => !order.allows(node, raise))
   const excluded = new Set([...(situation.excluded ?? []), ...older])
   const other = rung.step({ ...situation, excluded })
   return other?.kind === 'node' && other.role === 'replica' && !excluded.has(other) ? other : undefined

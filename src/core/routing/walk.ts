@@ -18,12 +18,27 @@ export interface Requester {
 }
 
 export interface RequestOrder {
-  allows(node: Node): boolean
+  allows(node: Node, raise: Raise | undefined): boolean
 }
+
+/** How the order of an HTTP request has raised a read's fence. */
+export interface Raise {
+  /** The `Ceiling` that the fence includes now. Only its identity matters. */
+  readonly ceiling: object
+  /** The read's own fence, which is enough while the primary is down. */
+  readonly withoutPrimary: Fence
+}
+
+export type FenceChange = Pick<ReadRequest, 'fence' | 'raise' | 'cached'>
+
+/** Finds the fence with which a read starts its ladder again. It may wait, so the read gives up its destination first. */
+export type Restart = () => Promise<FenceChange>
 
 /** A read as the router sees it. */
 export interface ReadRequest {
   readonly fence: Fence
+  /** Set while the fence is higher than the read's own. */
+  readonly raise?: Raise | undefined
   readonly ladder: Ladder
   /** The guarantee that the session asked for. `undefined` when it asked for none. */
   readonly guarantee: Guarantee | undefined
@@ -88,6 +103,8 @@ export class Walk {
   needsPrimary = false
   /** The read has reached the end of its ladder, and tries the rungs for the primary again (`primary.ts`). */
   isLastResort = false
+  /** The timeline of the primary that the read has waited for as its last resort, with its present fence. */
+  awaitedTimeline: string | undefined
   /** Why the last node that was tried did not serve. */
   primaryReason: PrimaryReason | undefined
   /** The rung whose wait for a replica succeeded. */
@@ -108,6 +125,12 @@ export class Walk {
     const deadline = this.#deadlines[kind].get(rung) ?? first
     this.#deadlines[kind].set(rung, deadline)
     return deadline
+  }
+  /** The only way to change a read's fence. An earlier raise ends with the old fence. */
+  restartWith(change: FenceChange): void {
+    this.request = { ...this.request, raise: undefined, ...change }
+    this.awaitedTimeline = undefined
+    this.restartAt(0)
   }
   /** Puts the read back on an earlier rung. */
   restartAt(index: number): void {

@@ -1,0 +1,187 @@
+/**
+ * Decides what becomes of a read after a failure, and how often.
+ *
+ * | What has happened                            | The read                                  | At most                      |
+ * |----------------------------------------------|-------------------------------------------|------------------------------|
+ * | No connection, or a known cause (`Reroute`)  | moves on down its ladder                  | 8 moves in all (`router.ts`) |
+ * | The connection was lost while the read ran   | moves on                                  | see `lost-executions.ts`     |
+ * | A replica sent another error                 | is retried on the primary, if that is up  | once (`replica-errors.ts`)   |
+ * | The primary failed, and the fence is raised  | restarts its ladder with its own fence    | once per raise               |
+ * | The primary that it waited for was replaced  | restarts its ladder with a new fence      | once per failover            |
+ * | Only a floor or a raise needs a dead primary | starts over without it                    | once per outage              |
+ * | Not served, and the primary has gone         | waits for the next one, and starts over   | for `failoverWaitMs`         |
+ * | Anything else                                | ends with the error                       |                              |
+ *
+ * A read that *starts over* gets a new `Reading`. Only its deadline and its lost executions carry over.
+ */
+import type { EngineNode, Lease } from '../execution/engine.js'
+import type { FailoverRetry } from '../execution/failover-retry.js'
+import type { Use } from '../execution/in-flight.js'
+import { isLostExecution, LostExecutions } from '../execution/lost-executions.js'
+import { checkPrimary, rerouted } from '../execution/node-errors.js'
+import { isForReplicasOnly, type PrimaryRetry } from '../execution/replica-errors.js'
+import type { Node } from '../node/node.js'
+import { NotReadyError } from '../routing/degrade.js'
+import { type Fence, opens } from '../routing/fence.js'
+import { NotServedError } from '../routing/not-served-error.js'
+import { isReadable } from '../routing/pick-replica.js'
+import { usesPrimary } from '../routing/primary.js'
+import { Reroute } from '../routing/reroute.js'
+import type { Stop } from '../routing/stop.js'
+import type { FenceChange, Restart, Walk } from '../routing/walk.js'
+import { untilAborted } from '../support/until-aborted.js'
+import { fenceFor, type ReadingParts, type WantedRead } from './read-request.js'
+
+export class ReadFailures<L extends Lease, N extends EngineNode<L>> {
+  readonly #parts: ReadingParts<L, N>
+  readonly #read: WantedRead
+  /** Set once a replica has answered with an error that the primary may not have. */
+  #primaryRetry: PrimaryRetry | undefined
+  /** The read's connection to the primary has broken, or could not be opened. */
+  #doubtsPrimary = false
+
+  constructor(parts: ReadingParts<L, N>, read: WantedRead) {
+    this.#parts = parts
+    this.#read = read
+  }
+
+  /** Applies earlier failures to a new walk: the read's own before it started over, and the failed setups of other reads. */
+  prepare(walk: Walk): void {
+    walk.slotWaitMs = this.#read.retry?.spentMs ?? 0
+    walk.lost = this.#read.lost
+    this.#skipFailedSetups(walk)
+  }
+
+  /** For a read that has got no connection. Returns a `Reroute` if another node may serve it, and otherwise the error. */
+  afterConnect(error: unknown, node: Node): unknown {
+    const { context, failedSetups } = this.#parts
+    const reroute = rerouted(error, node, true, context)
+    if (reroute !== error && context.cluster.nodes.includes(node)) failedSetups.noteFailure(node, error)
+    return reroute
+  }
+
+  /** As {@link afterConnect}, for a read that was sent. */
+  afterSend(error: unknown, walk: Walk, { node, successor }: Use<L>): unknown {
+    const { context, replicaErrors } = this.#parts
+    if (isLostExecution(error, context.engine)) this.#countLost(walk, node)
+
+    // Another server took over. If it has the same address, it may serve the read.
+    if (successor !== undefined) return new Reroute(successor === node.id ? 'new-incarnation' : 'unreachable', error)
+
+    const mayRetry = this.#primaryRetry === undefined && !isForReplicasOnly(this.#read.options.on, walk.request.ladder)
+    const retry = mayRetry ? replicaErrors.retryFor(error, node) : undefined
+    this.#primaryRetry ??= retry
+    return retry ?? rerouted(error, node, false, context)
+  }
+
+  /** Prepares the walk for the next attempt after a `Reroute`. Otherwise throws. */
+  moveOn(error: unknown, walk: Walk, stop: Stop): void {
+    const { cluster, router } = this.#parts.context
+    this.#doubtsPrimary ||= error instanceof Reroute && error.reason === 'unreachable' && stop.to === cluster.primary
+    router.failed(walk, stop, error)
+  }
+
+  /** Returns a restart if the primary's failure has outdated the read's fence. */
+  checkFence(walk: Walk): Restart | undefined {
+    const { cluster } = this.#parts.context
+    const { raise } = walk.request
+
+    const hasFailedOver = walk.awaitedTimeline !== undefined && walk.awaitedTimeline !== cluster.lineage
+    if (hasFailedOver) return () => this.#recomputeFence()
+
+    const mayLackPrimary = raise !== undefined && (this.#doubtsPrimary || !cluster.writable)
+    return mayLackPrimary ? () => this.#lowerFence(walk, raise.withoutPrimary) : undefined
+  }
+
+  /** See `Use.leavesPrimary`. A stream could not start again. */
+  leavesPrimary(walk: Walk): (() => boolean) | undefined {
+    const { raise, isStream } = walk.request
+    if (raise === undefined || isStream) return undefined
+
+    const wouldServe = (node: Node) =>
+      node.balanced ? isReadable(node, undefined) : isReadable(node, walk.excluded) && opens(raise.withoutPrimary, node)
+    return () => this.#parts.context.cluster.nodes.some(wouldServe)
+  }
+
+  /** Call it when `node` has served the read. */
+  served(node: Node): void {
+    if (this.#primaryRetry !== undefined && node.role === 'primary') this.#parts.replicaErrors.logSuccess(this.#primaryRetry)
+  }
+
+  /**
+   * For an error that has ended the walk. Returns `undefined` if the read starts over at once, or a promise if it waits for the
+   * next primary first. Throws, or rejects with, the error for the caller.
+   */
+  startOver(error: unknown, walk: Walk): Promise<void> | undefined {
+    const isNotServed = error instanceof NotServedError
+    if (!isNotServed && !(error instanceof NotReadyError)) throw error
+
+    const { fence, raise } = walk.request
+    const hasFloor = isNotServed && (fence.floor === 'blocks' || fence.floor === 'expired')
+    if ((hasFloor || raise !== undefined) && !this.#parts.context.cluster.writable) return undefined
+
+    // If no primary can retry the read, the replica's error says more than ours.
+    const final = this.#primaryRetry?.cause ?? error
+    const { retry } = this.#read
+    if (retry === undefined || !isNotServed) throw final
+
+    return this.#waitForPrimary(error, walk, retry).then(hasPrimary => {
+      if (!hasPrimary) throw final
+    })
+  }
+
+  async #waitForPrimary(error: NotServedError, walk: Walk, retry: FailoverRetry): Promise<boolean> {
+    const { cluster, router } = this.#parts.context
+    const { ladder, signal } = walk.request
+
+    const fallsBack = this.#read.needs.fallsBack && !cluster.writable
+    const mayUsePrimary = walk.lost?.allowsPrimary !== false && ladder.some(usesPrimary)
+    if (mayUsePrimary && !fallsBack && (await retry.afterError(error, signal))) return true
+
+    router.publishRefusal(walk, error)
+    return false
+  }
+
+  #countLost(walk: Walk, node: Node): void {
+    const lost = this.#read.lost ?? new LostExecutions()
+    if (node === walk.triedPrimary) lost.addPrimary()
+    else lost.addReplica(node)
+
+    this.#read.lost = lost
+    walk.lost = lost
+  }
+
+  /** Before the new primary serves, this checks which of the session's writes it has. */
+  async #recomputeFence(): Promise<FenceChange> {
+    const fence = await untilAborted(Promise.resolve(fenceFor(this.#read, this.#parts)), this.#read.options.signal)
+    return { fence, cached: undefined }
+  }
+
+  /**
+   * A broken connection does not prove that the primary is down, so the monitor checks that first. If the primary answers, the
+   * fence is raised again, and the primary gets another attempt. Otherwise it remains the last resort.
+   */
+  async #lowerFence(walk: Walk, fence: Fence): Promise<FenceChange> {
+    const { context } = this.#parts
+    await checkPrimary(context, walk.request.signal)
+    this.#doubtsPrimary = false
+
+    // A balanced address may have missed only the raised fence.
+    const { nodes, primary } = context.cluster
+    for (const node of nodes) if (node === primary || node.balanced) walk.excluded?.delete(node)
+    return { fence }
+  }
+
+  /** A read that the primary cannot take over still tries such a replica, since the alternative is to fail. */
+  #skipFailedSetups(walk: Walk): void {
+    const { context, failedSetups } = this.#parts
+    const { fence, ladder } = walk.request
+    const paused = failedSetups.paused()
+    if (!paused?.length || !context.cluster.writable || isForReplicasOnly(undefined, ladder)) return
+
+    for (const node of paused) walk.exclude(node)
+
+    const wouldHaveServed = ladder.some(rung => !rung.fallback) && paused.some(node => node.balanced || opens(fence, node))
+    if (wouldHaveServed) walk.primaryReason = 'replica-failed'
+  }
+}
