@@ -37,9 +37,10 @@ import type { ReadFacts } from '../session/request-needs.js'
 import type { Session } from '../session/session.js'
 import type { Clock } from '../support/clock.js'
 import { untilAborted } from '../support/until-aborted.js'
-import { allWrites, isTokenless } from '../token/history.js'
+import { allWrites } from '../token/history.js'
 import type { ScopeId } from '../token/scope.js'
 import { Transaction } from '../transaction/transaction.js'
+import { type KeptLease, keepLease } from '../transaction/transaction-start.js'
 import type { TransactionLink } from '../transaction/transaction-steps.js'
 import { Commits, type SentCommit } from '../write/commits.js'
 import { asWrite, type SendWrite, type WriteOptions, Writes } from '../write/writes.js'
@@ -214,32 +215,34 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
    */
   async begin<K extends L>(scope: Scope, options: BeginOptions, link: TransactionLink<L, K>): Promise<Transaction<L, K>> {
     const session = typeof scope === 'object' ? scope : undefined
-    if (!options.readOnly || scope === 'primary') {
-      return new Transaction(this, link, await this.acquirePrimary(options.signal, session))
-    }
+    const onPrimary = (leased: NodeLease<L>) => new Transaction(this, link, keepLease(leased, link, this.inFlight))
+    if (!options.readOnly || scope === 'primary') return onPrimary(await this.acquirePrimary(options.signal, session))
+
     const needs = needsOf(scope, options)
-    if (needs.primary === 'only') return new Transaction(this, link, await this.#primaryToRead(session!, options.signal))
-    const attempt: ReadAttempt<L, Transaction<L, K>> = async (lease, node, fence) => {
+    if (needs.primary === 'only') return onPrimary(await this.#primaryToRead(session!, options.signal))
+
+    const attempt: ReadAttempt<L, KeptLease<L, K>> = async (lease, node, fence) => {
       // With several servers behind one address, the server's position would have to be checked inside the transaction.
       // That is too late: the snapshot has been taken by then.
       if (node.balanced && (fence.kind === 'at' || session?.guarantee === 'monotonic-reads')) {
         lease.release()
         throw new Reroute('not-caught-up')
       }
-      return new Transaction(this, link, { lease, node })
+      return keepLease({ lease, node }, link, this.inFlight)
     }
-    let slot: (() => void) | undefined
-    const routing: RouteOptions = { ...options, onMoved: releaseSlot => (slot = releaseSlot) }
+    let releaseSlot: (() => void) | undefined
+    const routing: RouteOptions = { ...options, onMoved: release => (releaseSlot = release) }
     const { result, outcome } = await this.#route(scope, { needs, options: routing, attempt, isUncounted: true })
-    result.onRelease = slot
-    result.scopes = options.scopes
-    result.reads.routed(outcome)
-    result.isForReplicasOnly = isForReplicasOnly(options.on, ladderFor({ session, options, needs }, this.context))
-    result.bookmark = options.bookmark ?? session?.bookmark
-    result.isBoundToRequest = isBoundToRequest({ session, needs, options }, this.context)
-    result.needsLatest = isTokenless(outcome.guarantee) && !result.onPrimary
-    result.isRecentEnough = outcome.guarantee === 'commit-wait'
-    return result
+
+    const read = { session, needs, options }
+    return new Transaction(this, link, result, {
+      outcome,
+      scopes: options.scopes,
+      bookmark: options.bookmark ?? session?.bookmark,
+      isForReplicasOnly: isForReplicasOnly(options.on, ladderFor(read, this.context)),
+      isBoundToRequest: isBoundToRequest(read, this.context),
+      releaseSlot,
+    })
   }
 
   /** A connection for a read-only transaction. The primary needs no fence, but computing it reports a lost write. */

@@ -20,18 +20,14 @@ export class TransactionReads<L extends Lease> {
   readonly #node: Node
   /** How the ladder has chosen the node. `undefined`: the transaction needed the primary. */
   #routed: Outcome | undefined
-  #routedAt = 0
+  readonly #routedAt: number
   #reason: PrimaryReason | undefined
 
-  constructor(context: ExecutionContext<L, EngineNode<L>>, node: Node) {
+  constructor(context: ExecutionContext<L, EngineNode<L>>, node: Node, routed: Outcome | undefined) {
     this.#context = context
     this.#node = node
-  }
-
-  /** The ladder has chosen the node. The first read reports the wait for it. */
-  routed(outcome: Outcome): void {
-    this.#routed = outcome
-    this.#routedAt = this.#context.clock.now()
+    this.#routed = routed
+    this.#routedAt = context.clock.now()
   }
 
   /** How the ladder has chosen the node, until {@link clear}. */

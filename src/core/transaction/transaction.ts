@@ -30,7 +30,7 @@ import type { CommitWait } from '../commit-wait/commit-wait.js'
 import type { Outcome } from '../events/outcome.js'
 import type { EngineNode, Lease } from '../execution/engine.js'
 import { OutcomeUnknownError } from '../execution/errors.js'
-import type { ExecutionContext, NodeLease } from '../execution/execution-context.js'
+import type { ExecutionContext } from '../execution/execution-context.js'
 import type { InFlight, Use } from '../execution/in-flight.js'
 import type { Node } from '../node/node.js'
 import type { Position } from '../position/position.js'
@@ -41,10 +41,11 @@ import type { WritePolicy } from '../routing/write-policy.js'
 import { type Bookmark, type Seen, type Source, sourceOf } from '../session/bookmark.js'
 import type { LastWrite } from '../session/last-write.js'
 import type { Session } from '../session/session.js'
-import type { ScopeId } from '../token/scope.js'
+import { isTokenless } from '../token/history.js'
 import type { Commits } from '../write/commits.js'
 import { TransactionReads } from './transaction-reads.js'
 import { TransactionRecord } from './transaction-record.js'
+import type { KeptLease, TransactionRoute } from './transaction-start.js'
 import {
   type StatementFacts,
   type Step,
@@ -110,15 +111,9 @@ export class Transaction<L extends Lease, K extends L = L> {
   /** What `TransactionLink.keep` has made of the lease. */
   readonly kept: K
   /** @internal Whether each read must see every commit that was acknowledged before it, and runs on a replica. */
-  needsLatest = false
-  /** @internal Whether the application has asked to keep its reads off the primary: see `replica-errors.ts`. */
-  isForReplicasOnly = false
-  /** @internal Whether those reads have commit wait, so that a recent position of the primary is enough. */
-  isRecentEnough = false
-  /** @internal Whether its reads must see what their HTTP request has seen elsewhere (`read/request-order.ts`). */
-  isBoundToRequest = false
-  /** @internal The only scopes that a read-only transaction reads. */
-  scopes: readonly ScopeId[] | undefined
+  readonly needsLatest: boolean
+  /** @internal */
+  readonly route: TransactionRoute | undefined
   /** @internal The bookmark of the caller that has begun a read-only transaction. */
   bookmark: Bookmark | undefined
   /**
@@ -130,8 +125,6 @@ export class Transaction<L extends Lease, K extends L = L> {
   keepsSnapshot: boolean | undefined
   /** @internal */
   readonly reads: TransactionReads<L>
-  /** @internal */
-  onRelease: (() => void) | undefined
   readonly #host: TransactionContext<L>
   readonly #link: TransactionLink<L, K>
   readonly #use: Use<L>
@@ -143,17 +136,21 @@ export class Transaction<L extends Lease, K extends L = L> {
   #holdsLocks = false
 
   /** @internal */
-  constructor(host: TransactionContext<L>, link: TransactionLink<L, K>, { lease, node }: NodeLease<L>) {
+  constructor(host: TransactionContext<L>, link: TransactionLink<L, K>, connection: KeptLease<L, K>, route?: TransactionRoute) {
+    const { node, lease } = connection
     this.#host = host
     this.#link = link
     this.node = node
     this.lease = lease
     this.#source = sourceOf(node, lease)
-    this.kept = link.keep(lease)
+    this.kept = connection.kept
+    this.#use = connection.use
     this.#record = new TransactionRecord(host.context)
-    this.reads = new TransactionReads(host.context, node)
-    node.inFlight++
-    this.#use = host.inFlight.enter(node, this.kept, false)
+
+    this.route = route
+    this.bookmark = route?.bookmark
+    this.needsLatest = route !== undefined && isTokenless(route.outcome.guarantee) && !this.onPrimary
+    this.reads = new TransactionReads(host.context, node, route?.outcome)
   }
 
   get isOpen(): boolean {
@@ -213,7 +210,7 @@ export class Transaction<L extends Lease, K extends L = L> {
   /** @internal Whether this server may lack something that the session's HTTP request has seen on another one meanwhile. */
   isBehindRequest(session: Session | undefined): boolean {
     const { callers, context } = this.#host
-    const bookmark = this.isBoundToRequest ? requestBookmarkOf(session) : undefined
+    const bookmark = this.route?.isBoundToRequest ? requestBookmarkOf(session) : undefined
     return bookmark !== undefined && !new RequestRead(context, callers, bookmark, true).allows(this.#source)
   }
 
@@ -278,7 +275,7 @@ export class Transaction<L extends Lease, K extends L = L> {
     this.#host.inFlight.leave(this.#use)
     this.#record.letGo()
     this.lease.release(discard || this.#isLost)
-    this.onRelease?.()
+    this.route?.releaseSlot?.()
   }
 
   async #catchUp(canMove: boolean, signal: AbortSignal | undefined): Promise<boolean> {
@@ -292,7 +289,7 @@ export class Transaction<L extends Lease, K extends L = L> {
 
     // Meanwhile the caller may have read on another connection.
     const hasSeenMore = this.bookmark !== undefined && !callers.allows(callers.beginRead(this.bookmark, true), this.#source)
-    const isRecentEnough = this.isRecentEnough && !hasSeenMore
+    const isRecentEnough = this.route?.outcome.guarantee === 'commit-wait' && !hasSeenMore
     const hasLatest = await this.#host.reachesLatest(this.node, this.lease, budgetMs, signal, isRecentEnough, !canMove)
     if (hasLatest || canMove) return hasLatest
 
@@ -430,7 +427,7 @@ export class Transaction<L extends Lease, K extends L = L> {
 
   /** The bookmark of the statement's HTTP request, if Tidemark has chosen this server. */
   #requestBookmarkOf(step: Step): Bookmark | undefined {
-    return requestBookmarkOf(step.session, this.scopes, this.reads.reasonOf(step))
+    return requestBookmarkOf(step.session, this.route?.scopes, this.reads.reasonOf(step))
   }
 
   #noteStream<R>({ step, bookmark }: SentStep, answer: Promise<R>): Promise<R> {

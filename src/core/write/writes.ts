@@ -246,7 +246,7 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
 
   /**
    * Returns the fence of a read. A write has no fence. But before a write, a newer primary is looked for if the session
-   * knows of one: see {@link Judge.findLaterPrimary}.
+   * knows of one: see `LostWriteDetector.findLaterPrimary`.
    */
   #fenceOf(session: Session | undefined, isRead: boolean, signal: AbortSignal | undefined): Fence | Promise<Fence> {
     if (session === undefined) return NO_FENCE

@@ -320,7 +320,7 @@ export class Router {
     }
   }
 
-  /** Waits for the catalog and the session's settings, and chooses the destination again. Rejects as `SessionState.ask` does. */
+  /** Waits for the catalog and the session's settings, and chooses the destination again. Rejects as `loadSettings` does. */
   async #learn(request: Request, primary: ServerConnection): Promise<Destination> {
     const { context, state } = this.#client
     for (const { shape } of request) {

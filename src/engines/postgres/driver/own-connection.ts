@@ -3,7 +3,7 @@
  *
  * - for one piece of work: {@link onOwnConnection}
  * - for a burst of work: `SharedConnection`, which opens the next one when needed
- * - for queries that must all reach the same server: {@link OwnConnection.ask}
+ * - for queries that must all reach the same server: {@link OwnConnection.run}
  */
 import type pg from 'pg'
 import type { Clock, Timer } from '../../../core/support/clock.js'

@@ -30,7 +30,7 @@ export function rerouteFor<T extends SqlTypes>(
 /** Whether the application wants to keep the statement, or its whole transaction, off the primary. */
 export function staysOnReplica<T extends SqlTypes>(statement: ClientStatement<T>, replica: SqlHeldConnection<T>): boolean {
   const { classified, options } = statement
-  return replica.transaction.isForReplicasOnly || (options.on ?? classified.statement.hint) === 'replica'
+  return replica.transaction.route?.isForReplicasOnly || (options.on ?? classified.statement.hint) === 'replica'
 }
 
 export function publishReroute<T extends SqlTypes>(client: Client<T>, replica: SqlHeldConnection<T>, reroute: Reroute): void {
