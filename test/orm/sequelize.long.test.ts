@@ -68,6 +68,19 @@ describeEachEngine('tidemark/sequelize', servers => {
     await expectOnReplica(db, () => orm.query(WHERE).then(([rows]) => rows))
   })
 
+  test.for([false, true])('a pool from before attach() works, and replication (%s) gets a warning', async isReplicated => {
+    const orm = create(isReplicated ? { replication: { write: loginOf(), read: [loginOf(REPLICA)] } } : {})
+    const pool = Reflect.get(orm.connectionManager, 'pool')
+    const lines: string[] = []
+    const db = await attach(orm, servers.options({ logger: { warn: line => lines.push(line) } }))
+
+    const connection = await pool.acquire()
+    expect(await query(connection, WHERE).finally(() => pool.release(connection))).toEqual(ON_PRIMARY)
+    await expectOnReplica(db, () => select(orm, WHERE))
+    expect(await select(orm, WHERE)).toEqual(ON_PRIMARY)
+    expect(lines.filter(line => line.includes('Sequelize'))).toHaveLength(Number(isReplicated))
+  })
+
   test('replication supplies the servers, and keeps raw queries on the primary', async () => {
     const orm = create({ database: 'missing', replication: { write: loginOf(), read: [loginOf(REPLICA)] } })
     const earlier = await orm.transaction({ readOnly: true })
@@ -229,6 +242,15 @@ describeEachEngine('tidemark/sequelize', servers => {
       const where = (useMaster: boolean) => () => orm.transaction(transaction => select(orm, WHERE, { transaction, useMaster }))
 
       await expectOnReplica(db, where(false))
+      expect(await inSession(db, where(true))).toEqual(ON_PRIMARY)
+
+      // Another library may wait before it lets a query run.
+      const prototype = Object.getPrototypeOf(Reflect.get(orm, 'dialect').Query.prototype)
+      const { run } = prototype
+      const patch = vi.spyOn(prototype, 'run').mockImplementation(function (this: object, ...args) {
+        return Promise.resolve().then(() => run.apply(this, args))
+      })
+      onTestFinished(() => patch.mockRestore())
       expect(await inSession(db, where(true))).toEqual(ON_PRIMARY)
     })
   }

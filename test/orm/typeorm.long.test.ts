@@ -1,7 +1,9 @@
 /** `lifecycle.long.test.ts` has what TypeORM shares with the other adapters, and `test/stacks` runs TypeORM 0.3 and NestJS. */
+import { promisify } from 'node:util'
 import pg from 'pg'
 import { DataSource, type DataSourceOptions, EntitySchema, type QueryRunner } from 'typeorm'
 import { expect, onTestFinished, test, vi } from 'vitest'
+import { query } from '../../src/orm/attach/attachment.js'
 import { type AttachOptions, attach } from '../../src/orm/typeorm/index.js'
 import { describeEachEngine, expectOnReplica, inSession, newId, REPLICA, WHERE } from './servers.js'
 
@@ -182,7 +184,140 @@ describeEachEngine('tidemark/typeorm', servers => {
     expect(db.status().filter(({ usable }) => usable)).toEqual([])
   })
 
+  test.for(['copy', 'view'])("a tenant's %s of the data source keeps its own methods and driver", async kind => {
+    const { source, db } = await attached()
+    class TenantSource extends DataSource {
+      override createQueryRunner(mode?: 'master' | 'slave') {
+        return Object.assign(super.createQueryRunner(mode), { data: { tenant: 'acme' } })
+      }
+    }
+    const tenant: DataSource = kind === 'copy' ? Object.assign(new TenantSource(source.options), source) : Object.create(source)
+    const { driver } = source
+    tenant.driver = Object.create(driver)
+
+    const runner = tenant.createQueryRunner()
+
+    expect(runner.data).toEqual(kind === 'copy' ? { tenant: 'acme' } : {})
+    expect([Reflect.get(runner, 'driver') === tenant.driver, source.driver === driver]).toEqual([true, true])
+    expect(await inSession(db, () => onRunner(runner, () => runner.query(WHERE)))).toEqual(ON_PRIMARY)
+    await expectOnReplica(db, () => tenant.query(WHERE))
+  })
+
+  test('a test library that puts one runner on the prototype rolls everything back', async () => {
+    const { source } = await attached()
+    const runner = source.createQueryRunner()
+    const { connect } = runner
+    const id = newId()
+    onTestFinished(() => void vi.restoreAllMocks())
+    vi.spyOn(runner, 'release').mockResolvedValue()
+    vi.spyOn(DataSource.prototype, 'createQueryRunner').mockReturnValue(runner)
+
+    await runner.startTransaction()
+    await source.manager.save(Note, { id })
+    vi.restoreAllMocks()
+    await onRunner(runner, () => runner.rollbackTransaction())
+
+    expect(await source.manager.findBy(Note, { id })).toEqual([])
+    expect(runner.connect, 'patches do not stack up').toBe(connect)
+  })
+
+  test.for(['before', 'after'])('methods that a library replaces %s attach() keep their routing', async order => {
+    const source = await create().initialize()
+    const { query, createQueryRunner } = DataSource.prototype
+    const patches = { query: vi.fn(query), createQueryRunner: vi.fn(createQueryRunner) }
+
+    if (order === 'before') Object.assign(source, patches)
+    const db = await attach(source, servers.options())
+    await expectOnReplica(db, () => source.query(WHERE))
+    if (order === 'after') Object.assign(source, patches)
+
+    const read = () => onRunner(source.createQueryRunner(), runner => runner.query(WHERE))
+    for (const _ of [1, 2]) expect(await inSession(db, read)).toEqual(ON_PRIMARY)
+    await expectOnReplica(db, () => source.query(WHERE))
+    for (const patch of Object.values(patches)) expect(patch).toHaveBeenCalled()
+  })
+
+  test.for(['alone', 'replicated'])('a pool from before attach() keeps its listeners and works (%s)', async kind => {
+    const source = await create({ poolSize: 1, ...(kind === 'replicated' && replication()) }).initialize()
+    const field = (name: string) => Reflect.get(source.driver, name)
+    const pool = field('master') ?? field('pool') ?? field('poolCluster')._nodes.MASTER.pool
+    pool.on(isPostgres ? 'connect' : 'connection', (connection: pg.Client) => connection.query(sql.setZone))
+
+    const db = await attach(source, servers.options())
+    const onAcquire = vi.fn()
+    pool.once('acquire', onAcquire)
+
+    expect(await source.query(sql.noon)).toEqual([{ node: 'primary', noon: '20' }])
+    const connection = await promisify(pool.connect ?? pool.getConnection).call(pool)
+    if (field('pool')) pool.releaseConnection(connection)
+    else connection.release()
+    await expectOnReplica(db, () => query(pool, sql.noon), { noon: '20' })
+    expect(onAcquire).toHaveBeenCalledOnce()
+    if (isPostgres) expect([pool.ended, field('master').listenerCount('error')]).toEqual([false, 1])
+
+    await source.destroy()
+    await expect(query(pool, WHERE)).rejects.toThrow(/closed|after calling end/)
+  })
+
+  test('release() lets a started query finish on its server, without waiting for it', async () => {
+    const { source, db } = await attached({ poolSize: 1 })
+    const releaseEarly = (mode: 'master' | 'slave', text: string) => async () => {
+      const runner = source.createQueryRunner(mode)
+      await runner.connect()
+      const rows = runner.query(text)
+
+      expect(await Promise.race([rows, runner.release()])).toBeUndefined()
+      await expect(runner.query(text)).rejects.toThrow('already released')
+      return rows
+    }
+
+    await expectOnReplica(db, releaseEarly('slave', WHERE))
+    await expect(inSession(db, releaseEarly('master', 'SELECT missing'))).rejects.toThrow('missing')
+    expect(await inSession(db, releaseEarly('master', WHERE))).toEqual(ON_PRIMARY)
+    await expectOnReplica(db, () => source.query(WHERE))
+  })
+
+  test('with replication, a report uses the replica in a session, but not in a job or a dry run', async () => {
+    const report = (source: DataSource) => onRunner(source.createQueryRunner('slave'), runner => runner.query(WHERE))
+    const [dry, other] = [create(replication()), await create(replication()).initialize()]
+    const dryDb = await attach(await dry.initialize(), servers.options({ replicas: undefined, useReplicas: false }))
+
+    expect(await inSession(dryDb, () => report(dry))).toEqual(ON_PRIMARY)
+    expect(await report(other)).toEqual([{ node: 'replica' }])
+
+    const db = await attach(other, servers.options({ replicas: undefined, ...(isPostgres && { waitForCatalog: false }) }))
+    await expectOnReplica(db, () => report(other))
+    expect(await report(other)).toEqual(ON_PRIMARY)
+  })
+
   if (!isPostgres) return
+
+  test('attach() warns once of replication, the query cache and a patched pool, and is quiet without them', async () => {
+    async function warningsOf(source: DataSource, options?: AttachOptions): Promise<string[]> {
+      const lines: string[] = []
+      await attach(source, servers.options({ ...options, logger: { warn: line => lines.push(line) } }))
+      if (source.isInitialized) await source.destroy().then(() => source.initialize())
+      return lines.filter(line => line.includes('TypeORM'))
+    }
+    const one = (words: RegExp) => [expect.stringMatching(words)]
+    const patched = await create().initialize()
+    vi.spyOn(Reflect.get(patched.driver, 'master'), 'connect')
+
+    expect(await warningsOf(await create().initialize())).toEqual([])
+    expect(await warningsOf(patched)).toEqual(one(/no longer runs/))
+    expect(await warningsOf(await create(replication()).initialize())).toEqual(one(/replication.*db.session/))
+    expect(await warningsOf(create(replication()), { useReplicas: false })).toEqual(one(/dry run/))
+    expect(await warningsOf(create({ cache: true }))).toEqual(one(/query cache/))
+    expect(await warningsOf(create({ cache: true }), { guarantee: 'commit-wait' })).toEqual([])
+  })
+
+  test('db.background.run() fills the query cache from the primary', async () => {
+    const { source, db } = await attached({ cache: true })
+    await source.queryResultCache!.synchronize()
+
+    const cached = () => db.background.run(() => source.manager.find(Here, { cache: true }))
+    expect(await inSession(db, cached)).toEqual(ON_PRIMARY)
+  })
 
   test("poolErrorHandler gets the primary's errors, and not the replica's", async () => {
     const poolErrorHandler = vi.fn()

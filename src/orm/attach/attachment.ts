@@ -12,6 +12,8 @@ export interface Opening {
   readonly engine: OrmEngine
   readonly settings: OrmSettings
   readonly options: AttachOptions
+  /** Called before the database has any connection. */
+  onCreate?(db: AttachedDatabase): void
 }
 
 export interface Connecting extends Opening {
@@ -68,10 +70,11 @@ export class Attachment {
     return attachment
   }
 
-  private constructor({ engine, settings, options }: Opening) {
+  private constructor({ engine, settings, options, onCreate }: Opening) {
     this.#lifecycle = new Lifecycle(engine, settings, options)
     this.#engine = engine
     this.db = this.#lifecycle.db
+    onCreate?.(this.db)
   }
 
   get isDraining(): boolean {

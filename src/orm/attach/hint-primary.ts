@@ -7,14 +7,26 @@ const HINT = '/* tidemark: primary */ '
  * the ORM, which logs statements and recognizes some by their first words.
  */
 export function hintPrimary(connection: Connection, isWanted = (_text: string) => true): () => void {
-  const { query, execute } = connection
-  const hinted = (text: string) => (isWanted(text) ? HINT + text : text)
-  connection.query = (input, ...others) => query.call(connection, withHint(input, hinted), ...others)
-  if (execute) connection.execute = (input, ...others) => execute.call(connection, withHint(input, hinted), ...others)
+  let isOn = true
+  const hinted = (text: string) => (isOn && isWanted(text) ? HINT + text : text)
+  const restoreQuery = patch(connection, 'query', hinted)
+  const restoreExecute = connection.execute && patch(connection, 'execute', hinted)
 
   return () => {
-    connection.query = query
-    if (execute) connection.execute = execute
+    isOn = false
+    restoreQuery()
+    restoreExecute?.()
+  }
+}
+
+/** Returns a function that restores the method, unless that would remove a later patch of another library. */
+function patch(connection: Connection, name: 'query' | 'execute', hinted: (text: string) => string): () => void {
+  const method = connection[name]!
+  const patched = (input: unknown, ...others: unknown[]) => method.call(connection, withHint(input, hinted), ...others)
+  connection[name] = patched
+
+  return () => {
+    if (connection[name] === patched) connection[name] = method
   }
 }
 

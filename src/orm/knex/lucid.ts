@@ -4,6 +4,7 @@
  */
 import type { DriverOptions } from '../attach/orm-engine.js'
 import { cannotCarryOver, checkMembers } from '../attach/refusal.js'
+import { wrapMethod } from '../attach/wrap-method.js'
 import type { KnexClient } from './internals.js'
 
 export interface Lucid {
@@ -41,11 +42,9 @@ export async function lucidsOptions(client: KnexClient): Promise<DriverOptions |
 
 /** Calls `onConnect` each time that Lucid has made a new Knex for the default connection, before it can use that Knex. */
 export function followLucid({ manager, primaryConnectionName }: Lucid, onConnect: () => void): void {
-  const connect = manager.connect.bind(manager)
-
-  manager.connect = name => {
+  wrapMethod(manager, 'connect', (connect, name) => {
     const earlier = manager.get(name)?.connection
-    connect(name)
+    connect()
     if (name === primaryConnectionName && manager.get(name).connection !== earlier) onConnect()
-  }
+  })
 }

@@ -1,6 +1,7 @@
 import type { EventEmitter } from 'node:events'
 import type { Attachment } from '../attach/attachment.js'
 import { hintPrimary } from '../attach/hint-primary.js'
+import { wrapMethod } from '../attach/wrap-method.js'
 import { connectionError } from './connection-error.js'
 import { type Pool, primaryPoolOf, type Sequelize, type SequelizeConnection } from './internals.js'
 
@@ -29,6 +30,7 @@ export class AttachedPool implements Pool {
     this.#own = manager.pool
     const closing = ownPoolsOf(manager.pool).map(pool => pool.drain().then(() => pool.destroyAllNow()))
     this.#ownClosed = Promise.allSettled(closing)
+    for (const pool of ownPoolsOf(manager.pool)) this.#answerFor(pool, pool === manager.pool.write)
   }
 
   get size(): number {
@@ -83,6 +85,13 @@ export class AttachedPool implements Pool {
     if (this.#attachment.isDraining) await this.#attachment.close()
   }
 
+  /** The application may have kept a reference to Sequelize's pool. */
+  #answerFor(own: Pool, isForWrites: boolean): void {
+    own.acquire = (type, useMaster) => this.acquire(type, useMaster || isForWrites)
+    wrapMethod(own, 'release', (releaseOwn, connection) => (isRouted(connection) ? this.release(connection) : releaseOwn()))
+    wrapMethod(own, 'destroy', (destroyOwn, connection) => (isRouted(connection) ? this.destroy(connection) : destroyOwn()))
+  }
+
   /** Sequelize's pool takes a broken connection back by itself, so its holder may never release it. */
   #releaseWhenBroken(connection: SequelizeConnection): () => void {
     const events = connection as SequelizeConnection & EventEmitter
@@ -101,10 +110,15 @@ export class AttachedPool implements Pool {
   }
 
   #ownPoolOf(connection: SequelizeConnection): Pool | undefined {
-    // Only Tidemark's connections have this method. One of them may be released twice.
-    if ('release' in connection) return undefined
+    // One of Tidemark's connections may be released twice.
+    if (isRouted(connection)) return undefined
     return this.write === undefined ? this.#own : Reflect.get(this.#own, Reflect.get(connection, 'queryType'))
   }
+}
+
+/** Only Tidemark's connections have this method. */
+function isRouted(connection: SequelizeConnection): boolean {
+  return 'release' in connection
 }
 
 /** With `replication`, the methods of the outer pool call `connectionManager.pool`, which is no longer theirs. */

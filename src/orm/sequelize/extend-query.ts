@@ -13,6 +13,7 @@ export function extendQuery(sequelize: Sequelize, attachment: Attachment, isDryR
   const { dialect, connectionManager } = sequelize
   const { Query } = dialect
   const neverBegun = new WeakSet<SequelizeConnection>()
+  const hinted = new WeakSet<SequelizeConnection>()
   // Without `replication`, Sequelize lets a `readOnly` transaction write, and a dry run must not fail it.
   const declaresReadOnly = () => !isDryRun() || Boolean(connectionManager.config.replication)
 
@@ -42,13 +43,15 @@ export function extendQuery(sequelize: Sequelize, attachment: Attachment, isDryR
     #send(sql: string, parameters: unknown): Promise<unknown> {
       const { transaction, useMaster } = this.options
       if (transaction?.options?.readOnly) return super.run(forReadOnlyTransaction(sql), parameters)
-      if (!transaction || !useMaster) return super.run(sql, parameters)
+      if (!transaction || !useMaster || hinted.has(this.connection)) return super.run(sql, parameters)
 
-      // With `deferBegin`, the transaction may be on a replica. Sequelize calls the driver before its first `await`.
+      // With `deferBegin`, the transaction may be on a replica. Another library's `run` may wait before it calls the driver.
       const removeHint = hintPrimary(this.connection)
-      const result = super.run(sql, parameters)
-      removeHint()
-      return result
+      hinted.add(this.connection)
+      return super.run(sql, parameters).finally(() => {
+        hinted.delete(this.connection)
+        removeHint()
+      })
     }
   }
 }

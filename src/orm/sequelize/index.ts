@@ -4,6 +4,8 @@ import { Attachment, query } from '../attach/attachment.js'
 import { loadEngine } from '../attach/load-engine.js'
 import type { AttachedDatabase, AttachOptions } from '../attach/options.js'
 import type { Connection, OrmEngine } from '../attach/orm-engine.js'
+import { warnOfReplication } from '../attach/warn-of-replication.js'
+import { wrapMethod } from '../attach/wrap-method.js'
 import { AttachedPool } from './attached-pool.js'
 import { checkSequelize } from './check-sequelize.js'
 import { extendQuery } from './extend-query.js'
@@ -51,6 +53,7 @@ export async function attach<Database extends AsyncDisposable = AttachedDatabase
 
     extendQuery(sequelize, attachment, () => attachment.db.partsForAdapter().core.executor.context.useReplicas === false)
     replacePools(sequelize, attachment, engine)
+    if (manager.config.replication) warnOfReplication('Sequelize', attachment, options)
     return attachment
   })
 }
@@ -58,20 +61,19 @@ export async function attach<Database extends AsyncDisposable = AttachedDatabase
 /** Replaces the pool now, and after each `initPools()`, which is how Sequelize's manual reopens an instance on AWS Lambda. */
 function replacePools(sequelize: Sequelize, attachment: Attachment, engine: OrmEngine): void {
   const manager = sequelize.connectionManager
-  const initPools = manager.initPools.bind(manager)
   const replace = () => {
     manager.pool = new AttachedPool(sequelize, attachment)
     claim(manager.pool, attachment)
   }
 
   replace()
-  manager.initPools = () => {
+  wrapMethod(manager, 'initPools', initPools => {
     initPools()
     const ownPool = primaryPoolOf(manager)
     attachment.reopen(() => sequelizeSettings(sequelize, ownPool, engine), { isChanged: false }).catch(() => {})
     replace()
     attachment.mayAttachAgain = true
-  }
+  })
 }
 
 /** Sequelize would open a connection of its own for this, to an address that may no longer be the primary's. */

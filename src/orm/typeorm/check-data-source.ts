@@ -17,7 +17,7 @@ export function checkDataSource(orm: unknown): DataSource {
     throw new ConfigurationError(`attach() needs the type 'postgres', 'mysql' or 'mariadb', not '${type}'`)
   }
   checkMembers(source, ['initialize', 'destroy', 'query'], SUPPORTED)
-  checkMembers(source.driver, ['connect', 'disconnect', 'createPool'], SUPPORTED)
+  checkMembers(source.driver, ['connect', 'disconnect', 'createPool', 'createQueryRunner'], SUPPORTED)
   return source
 }
 

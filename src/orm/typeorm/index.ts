@@ -1,11 +1,15 @@
 /** The entry point `tidemark/typeorm`. */
+
+import { isTokenless } from '../../core/token/history.js'
 import { attachOnce } from '../attach/attach-once.js'
 import { Attachment } from '../attach/attachment.js'
 import { loadEngine } from '../attach/load-engine.js'
 import type { AttachedDatabase, AttachOptions } from '../attach/options.js'
+import { warnOfReplication } from '../attach/warn-of-replication.js'
 import { checkDataSource, loadDriverAccess } from './check-data-source.js'
-import { hintQueryRunners } from './hint-query-runners.js'
+import type { DataSourceOptions } from './internals.js'
 import { onReplacedDriver } from './replaced-driver.js'
+import { RunnerHints } from './runner-hints.js'
 import { takeOverDriver } from './take-over-driver.js'
 import { typeormSettings } from './typeorm-settings.js'
 
@@ -13,6 +17,8 @@ export type { AttachedDatabase, AttachOptions }
 
 const ALL_ON_PRIMARY =
   "TypeORM has replication.defaultMode: 'master', which keeps all reads on the primary. Remove it to let Tidemark route them"
+const QUERY_CACHE =
+  "TypeORM's query cache is on. One user can fill it from a lagging replica, and another then misses their own write until the entry expires. Run cached queries in db.background.run(), or use guarantee: 'commit-wait'"
 const BYPASSED =
   'attach() was called while initialize() was running, so TypeORM uses its own pool and no replica. Await one before you call the other'
 
@@ -31,7 +37,7 @@ const BYPASSED =
  *
  * The primary, the servers of `replication`, TLS, the pool's size, timeouts, the time zone and `extra` come from the data
  * source. `createQueryRunner('master')` reads from the primary. `initialize()` opens the database and `destroy()` closes it, any
- * number of times.
+ * number of times. If the data source is initialized already, its pool passes its calls and listeners on to Tidemark's.
  *
  * Rejects with `ConfigurationError` for an unsupported version or setting, and TypeORM then keeps its own pool. If the data
  * source is initialized already, it also connects, and rejects wherever `tidemark()` does.
@@ -46,20 +52,28 @@ export async function attach<Database extends AsyncDisposable = AttachedDatabase
     let access = await loadDriverAccess(source)
     const engine = await loadEngine(access.engine, access.module)
     const read = () => typeormSettings(source.driver, access, engine)
-    const opening = { engine, settings: await read(), options }
+    const opening = { engine, settings: await read(), options, onCreate: access.relayEvents }
 
     const isOrmClosed = () => access.pools().length === 0
     const attachment = await (isOrmClosed() ? Attachment.closed(opening) : Attachment.open({ ...opening, isOrmClosed }))
     await takeOverDriver(source.driver, access, attachment, read)
+
+    const hints = new RunnerHints(source, () => {
+      if (!attachment.hasOpened && !isOrmClosed()) attachment.log.once('bypassed', BYPASSED)
+    })
     onReplacedDriver(source, async () => {
       access = await loadDriverAccess(source)
       await takeOverDriver(source.driver, access, attachment, read)
+      hints.watchDriver()
     })
 
-    hintQueryRunners(source, () => {
-      if (!attachment.hasOpened && !isOrmClosed()) attachment.log.once('bypassed', BYPASSED)
-    })
-    if (source.driver.options.replication?.defaultMode === 'master') attachment.log.warn(ALL_ON_PRIMARY)
+    warnOfSettings(source.driver.options, attachment, options)
     return attachment
   })
+}
+
+function warnOfSettings({ replication, cache }: DataSourceOptions, attachment: Attachment, options: AttachOptions): void {
+  if (replication?.slaves.length) warnOfReplication('TypeORM', attachment, options)
+  if (replication?.defaultMode === 'master') attachment.log.warn(ALL_ON_PRIMARY)
+  if (cache && !isTokenless(options.guarantee)) attachment.log.warn(QUERY_CACHE)
 }

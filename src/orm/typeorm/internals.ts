@@ -1,4 +1,5 @@
 /** The members of TypeORM that the adapter uses. TypeORM documents few of them, and is never imported, so that forks work. */
+import type { EventEmitter } from 'node:events'
 import type { AttachedDatabase } from '../attach/options.js'
 import type { Connection, DriverOptions, OrmSettings } from '../attach/orm-engine.js'
 
@@ -9,6 +10,7 @@ export type Credentials = object
 
 export interface DataSourceOptions {
   readonly type: string
+  readonly cache?: unknown
   readonly logNotifications?: boolean
   readonly replication?: {
     readonly master: Credentials
@@ -21,13 +23,17 @@ export interface Driver {
   readonly options: DataSourceOptions
   connect(): Promise<void>
   disconnect(): Promise<void>
+  createQueryRunner(mode?: string): QueryRunner
 }
 
 export interface QueryRunner {
   readonly isReleased: boolean
   readonly isTransactionActive: boolean
+  /** PostgreSQL only, while the runner is connected. */
+  readonly releaseCallback?: unknown
   connect(): Promise<Connection>
-  release(): Promise<void>
+  query(...args: unknown[]): Promise<unknown>
+  stream(...args: unknown[]): Promise<unknown>
 }
 
 export interface DataSource {
@@ -39,9 +45,16 @@ export interface DataSource {
 
 /** A pool that TypeORM made before `attach()`. */
 export interface OwnPool {
+  readonly pool: EventEmitter
+  /** The methods and fields that the successor answers for. */
+  readonly methods: readonly string[]
+  readonly fields: readonly string[]
+  /** False if the listeners are meant for a replica, but the successor would call them for the primary too. */
+  readonly sharesListeners: boolean
+  /** The pool that has taken this one's place, once the driver has connected again. */
+  successor(): EventEmitter
   /** Whether `end()` would fail no caller. */
   mayEnd(): boolean
-  onRelease(listener: () => void): void
   end(): Promise<void>
 }
 
@@ -57,6 +70,8 @@ export interface DriverAccess {
   /** The options that TypeORM would give its pool for one server. */
   optionsFor(credentials: Credentials): Promise<DriverOptions>
   setUp(): OrmSettings['setUp']
+  /** Makes the driver's pool emit the events of the database's connections. Call it before the first one opens. */
+  relayEvents(db: AttachedDatabase): void
   /** Makes the driver's `connect()` create Tidemark's pools. Returns a function that undoes this. */
   redirect(db: AttachedDatabase): () => void
 }

@@ -3,6 +3,8 @@ import type { Pool } from 'mysql2'
 import type { AttachedDatabase } from '../attach/options.js'
 import type { DriverOptions } from '../attach/orm-engine.js'
 import { cannotCarryOver, checkMembers } from '../attach/refusal.js'
+import { wrapMethod } from '../attach/wrap-method.js'
+import { listeningPool } from './hand-over-pool.js'
 import {
   type Credentials,
   type DataSource,
@@ -16,7 +18,7 @@ import {
 interface MysqlDriver extends Driver {
   mysql: object
   readonly pool?: Pool
-  readonly poolCluster?: { readonly _nodes?: Record<string, { readonly pool: Pool }> }
+  readonly poolCluster?: { readonly _nodes?: Record<string, { readonly pool: Pool }>; of(): Pool }
   createConnectionOptions(options: DataSourceOptions, credentials: Credentials): DriverOptions
 }
 
@@ -40,15 +42,17 @@ export function driverAccess(source: DataSource): DriverAccess {
     poolFields: ['pool', 'poolCluster'],
     pools() {
       const ofCluster = Object.values(driver.poolCluster?._nodes ?? {}).map(({ pool }) => pool)
-      return (driver.pool ? [driver.pool] : ofCluster).map(ownPool)
+      return (driver.pool ? [driver.pool] : ofCluster).map(pool => ownPool(pool, driver))
     },
     optionsFor: async credentials => driver.createConnectionOptions(driver.options, credentials),
     setUp: () => undefined,
+    relayEvents: db => void POOL_MAKERS.set(db, pools(db, primaryPoolOf(driver))),
     redirect(db) {
-      const createPool = POOL_MAKERS.get(db) ?? pools(db)
-      POOL_MAKERS.set(db, createPool)
+      const createPool = POOL_MAKERS.get(db)!
       const createPoolCluster = () => clusterOf(createPool())
       driver.mysql = Object.create(mysql, { createPool: { value: createPool }, createPoolCluster: { value: createPoolCluster } })
+      if (driver.pool) acceptRoutedConnections(driver.pool)
+
       return () => {
         driver.mysql = mysql
       }
@@ -57,9 +61,10 @@ export function driverAccess(source: DataSource): DriverAccess {
 }
 
 /** Returns a maker of the driver's pools. The latest one emits the events of connections. */
-function pools(db: AttachedDatabase): () => Pool {
+function pools(db: AttachedDatabase, own: Pool | undefined): () => Pool {
   let latest: Pool | undefined
-  for (const event of EVENTS) (db.pool as EventEmitter).on(event, connection => latest?.emit(event, connection))
+  for (const event of EVENTS)
+    (db.pool as EventEmitter).on(event, connection => listeningPool(own, latest)?.emit(event, connection))
 
   return () => {
     latest = db.partsForAdapter().createPool() as Pool
@@ -77,12 +82,29 @@ function clusterOf(pool: Pool): object {
   })
 }
 
-function ownPool(pool: Pool): OwnPool {
+/** mysql2 calls `releaseConnection()` for the pool's own connections too, so that method cannot be passed on as a whole. */
+function acceptRoutedConnections(pool: Pool): void {
+  wrapMethod(pool, 'releaseConnection', (releaseOwn, connection) =>
+    'checkout' in connection ? connection.release() : releaseOwn(),
+  )
+}
+
+function primaryPoolOf({ pool, poolCluster }: MysqlDriver): Pool | undefined {
+  return pool ?? poolCluster?._nodes?.MASTER?.pool
+}
+
+function ownPool(pool: Pool, driver: MysqlDriver): OwnPool {
+  const { end } = pool
   const count = (list: string): number => Reflect.get(pool, list)?.length ?? 0
+
   return {
+    pool,
+    successor: () => driver.pool ?? driver.poolCluster!.of(),
+    methods: ['getConnection', 'query', 'execute', 'promise', 'end'],
+    fields: [],
+    sharesListeners: pool === primaryPoolOf(driver),
     // `end()` also closes checked-out connections, even within a transaction.
     mayEnd: () => count('_connectionQueue') === 0 && count('_allConnections') === count('_freeConnections'),
-    onRelease: listener => pool.on('release', listener),
-    end: () => new Promise(resolve => pool.end(() => resolve())),
+    end: () => new Promise(resolve => end.call(pool, () => resolve())),
   }
 }

@@ -4,6 +4,7 @@ import { emitConnect, ownListener } from '../../engines/postgres/connections/set
 import type { AttachedDatabase } from '../attach/options.js'
 import type { Connection, DriverOptions } from '../attach/orm-engine.js'
 import { cannotCarryOver } from '../attach/refusal.js'
+import { listeningPool } from './hand-over-pool.js'
 import type { Credentials, DataSource, DataSourceOptions, Driver, DriverAccess, OwnPool } from './internals.js'
 
 interface PostgresDriver extends Driver {
@@ -36,15 +37,15 @@ export function driverAccess(source: DataSource): DriverAccess {
     engine: 'postgres',
     module: postgres,
     poolFields: ['master', 'slaves'],
-    pools: () => (driver.master ? [driver.master, ...driver.slaves].map(ownPool) : []),
+    pools: () => poolsOf(driver).map((pool, index) => ownPool(pool, () => poolsOf(driver)[index] ?? driver.master!)),
     async optionsFor(credentials) {
       const recorder = await createWith(options => new RecordingPool(options), credentials)
       return (recorder as unknown as RecordingPool).options
     },
     setUp: () => (driver.options.logNotifications ? notificationLogger(source) : undefined),
+    relayEvents: db => void POOL_MAKERS.set(db, primaryPools(db, driver.master)),
     redirect(db) {
-      const createPrimaryPool = POOL_MAKERS.get(db) ?? primaryPools(db)
-      POOL_MAKERS.set(db, createPrimaryPool)
+      const createPrimaryPool = POOL_MAKERS.get(db)!
       driver.createPool = (options, credentials) => {
         const isPrimary = credentials === (options.replication?.master ?? options)
         return createWith(isPrimary ? createPrimaryPool : db.partsForAdapter().createPool, credentials)
@@ -73,17 +74,18 @@ class RecordingPool extends EventEmitter {
 }
 
 /** Returns a maker of the pools that become `driver.master`. The latest one emits the events of `db.pool`. */
-function primaryPools(db: AttachedDatabase): () => pg.Pool {
+function primaryPools(db: AttachedDatabase, own: pg.Pool | undefined): () => pg.Pool {
   const shared = db.pool as pg.Pool
   let latest: pg.Pool | undefined
+  const target = () => listeningPool(own, latest)
 
-  const onConnect = (client: pg.PoolClient) => latest && emitConnect(latest, client)
+  const onConnect = (client: pg.PoolClient) => target() && emitConnect(target()!, client)
   shared.on(
     'connect',
-    ownListener(onConnect, () => latest as pg.Pool),
+    ownListener(onConnect, () => target() as pg.Pool),
   )
-  shared.on('remove', client => latest?.emit('remove', client))
-  shared.on('error', (error, client) => latest?.listenerCount('error') && latest.emit('error', error, client))
+  shared.on('remove', client => target()?.emit('remove', client))
+  shared.on('error', (error, client) => target()?.listenerCount('error') && target()!.emit('error', error, client))
 
   return () => {
     latest = db.partsForAdapter().createPool() as pg.Pool
@@ -105,11 +107,19 @@ function notificationLogger(source: DataSource): (connection: Connection) => Pro
   }
 }
 
-function ownPool(pool: pg.Pool): OwnPool {
+function poolsOf({ master, slaves }: PostgresDriver): pg.Pool[] {
+  return master ? [master, ...slaves] : []
+}
+
+function ownPool(pool: pg.Pool, successor: () => pg.Pool): OwnPool {
   return {
+    pool,
+    successor,
+    methods: ['connect', 'query', 'end'],
+    fields: ['totalCount', 'idleCount', 'waitingCount', 'ending', 'ended'],
+    sharesListeners: true,
     // `end()` waits for checked-out clients, but would never serve a waiting caller.
     mayEnd: () => pool.waitingCount === 0,
-    onRelease: listener => pool.on('release', listener),
-    end: () => pool.end(),
+    end: pool.end.bind(pool),
   }
 }

@@ -9,7 +9,13 @@ export function onReplacedDriver(source: DataSource, takeOver: () => Promise<voi
   let current = source.driver
   const seen = new WeakSet([current])
 
-  function set(driver: Driver): void {
+  function set(this: object, driver: Driver): void {
+    // A view from `Object.create()` inherits this setter. Its driver may be one tenant's, which no other may get.
+    if (Object.prototype.isPrototypeOf.call(source, this)) {
+      Object.defineProperty(this, 'driver', { value: driver, writable: true, enumerable: true, configurable: true })
+      return
+    }
+
     current = driver
     if (typeof driver?.connect !== 'function' || seen.has(driver)) return
     seen.add(driver)

@@ -1,0 +1,77 @@
+/**
+ * Follows one query runner's connection, from `connect()` until it is back in the pool.
+ *
+ * TypeORM passes a query to the connection a few ticks after `query()`, so `release()` can come first. A plain pool runs that query
+ * anyway, but Tidemark refuses a released connection, which may have another user by then. So the connection goes back only after
+ * the started queries. `release()` itself does not wait for them, because its caller may have given up on a slow one.
+ */
+import { hintPrimary } from '../attach/hint-primary.js'
+import type { Connection } from '../attach/orm-engine.js'
+import { wrapMethod } from '../attach/wrap-method.js'
+import type { QueryRunner } from './internals.js'
+
+/** These go to the primary anyway, so their text stays as it is. */
+const WRITE = /^\s*(?:insert|update|delete|create|alter|drop)\b/i
+
+const attached = new WeakMap<QueryRunner, AttachedRunner>()
+
+export class AttachedRunner {
+  /** When the runner's reads stay on the primary. Set it before the runner connects. */
+  onPrimary: 'always' | 'outside-transactions' | undefined
+  readonly #runner: QueryRunner
+  #hasConnected = false
+  #running = 0
+  #onIdle: (() => void) | undefined
+
+  /** A test library may return the same runner for every query. */
+  static of(runner: QueryRunner): AttachedRunner {
+    return attached.get(runner) ?? new AttachedRunner(runner)
+  }
+
+  private constructor(runner: QueryRunner) {
+    this.#runner = runner
+    attached.set(runner, this)
+
+    // An application's test may have replaced `createQueryRunner()` with a stub, whose runner has only some methods.
+    if (!runner.connect || !runner.query || !runner.stream) return
+    wrapMethod(runner, 'connect', async connect => this.#follow(await connect()))
+    wrapMethod(runner, 'query', query => this.#count(query()))
+    wrapMethod(runner, 'stream', stream => this.#count(stream()))
+  }
+
+  async #count(started: Promise<unknown>): Promise<unknown> {
+    this.#running++
+    try {
+      return await started
+    } finally {
+      if (--this.#running === 0) this.#onIdle?.()
+    }
+  }
+
+  #follow(connection: Connection): Connection {
+    if (this.#hasConnected || !connection) return connection
+    this.#hasConnected = true
+    const removeHint = this.onPrimary && hintPrimary(connection, text => this.#needsHint(text))
+
+    // The runner for PostgreSQL keeps the pool's callback. The one for MySQL calls the connection.
+    const [owner, name] = this.#runner.releaseCallback ? [this.#runner, 'releaseCallback'] : [connection, 'release']
+    const release: (error?: unknown) => unknown = Reflect.get(owner, name)
+
+    Reflect.set(owner, name, (error?: unknown) => {
+      this.#onIdle = () => {
+        this.#onIdle = undefined
+        if (owner === connection) Reflect.set(owner, name, release)
+        removeHint?.()
+        return release.call(owner, error)
+      }
+      return this.#running === 0 || error ? this.#onIdle() : undefined
+    })
+    return connection
+  }
+
+  #needsHint(text: string): boolean {
+    const { isReleased, isTransactionActive } = this.#runner
+    const isInUse = !isReleased || this.#running > 0
+    return isInUse && (this.onPrimary === 'always' || !isTransactionActive) && !WRITE.test(text)
+  }
+}
