@@ -1,11 +1,11 @@
-// NestJS with TypeOrmModule. The module and its repositories need no change.
+// NestJS with TypeOrmModule. Entities and repositories need no change.
 import 'reflect-metadata'
 import type { IncomingMessage } from 'node:http'
 import { Body, Controller, Get, Module, NotFoundException, Param, ParseIntPipe, Post, Req } from '@nestjs/common'
 import { NestFactory } from '@nestjs/core'
 import { InjectRepository, TypeOrmModule } from '@nestjs/typeorm'
 import { readYourWrites } from 'tidemark/express' // sessions
-import { attach } from 'tidemark/typeorm'
+import { type AttachedDatabase, attach } from 'tidemark/typeorm'
 import { Column, DataSource, Entity, PrimaryGeneratedColumn, type Repository } from 'typeorm'
 import { listen, options, user } from './setup.js'
 
@@ -33,17 +33,23 @@ class PhotosController {
   }
 }
 
+let db!: AttachedDatabase
+const orm = TypeOrmModule.forRootAsync({
+  useFactory: () => ({ type: 'postgres', url: process.env.PRIMARY_URL, autoLoadEntities: true }),
+  async dataSourceFactory(config) {
+    const dataSource = new DataSource(config!)
+    db = await attach(dataSource, options)
+    return dataSource.initialize()
+  },
+})
+
 @Module({
-  imports: [
-    TypeOrmModule.forRoot({ type: 'postgres', url: process.env.PRIMARY_URL, autoLoadEntities: true }),
-    TypeOrmModule.forFeature([Photo]),
-  ],
+  imports: [orm, TypeOrmModule.forFeature([Photo])],
   controllers: [PhotosController],
 })
 class AppModule {}
 
 const app = await NestFactory.create(AppModule, { logger: ['error', 'warn'] })
-const db = await attach(app.get(DataSource), options)
 app.use(readYourWrites(db, { user })) // sessions
 await app.init()
 
