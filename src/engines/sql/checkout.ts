@@ -29,6 +29,7 @@ import { Bookmark } from '../../core/session/bookmark.js'
 import type { Session } from '../../core/session/session.js'
 import { copyWith } from '../../core/support/copy-with.js'
 import { untilAborted } from '../../core/support/until-aborted.js'
+import type { SqlStatement } from './classified.js'
 import type { Client, ClientState, HoldOptions, Running } from './client-states/client-state.js'
 import { OnReplica } from './client-states/on-replica.js'
 import { stateOnPrimary } from './client-states/provisional.js'
@@ -71,6 +72,8 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   #bookmark: Bookmark | undefined
   /** `discarded`: it was released with an error, so its running statements may fail. */
   #release: 'released' | 'discarded' | undefined
+  /** The error with which {@link holdConnection} has last failed. */
+  #connectError: unknown
 
   constructor(options: SqlCheckoutOptions<T>) {
     this.#options = options
@@ -145,7 +148,8 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   async run(input: Input<T>, values?: Values<T>, options = NO_OPTIONS): Promise<T['result']> {
     let done: StatementResult<T['result']>
     try {
-      done = await this.enqueue(() => this.#runCancellable(input, values, options))
+      const endsTransaction = () => this.inTransaction && this.#factsOf(input).kind === 'end'
+      done = await this.enqueue(() => this.#runCancellable(input, values, options), endsTransaction)
     } catch (error) {
       throw this.failed(error)
     }
@@ -177,9 +181,15 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
 
   /** Takes a connection, and enters the state for it. `plain`: the transaction that begins there, if it lacks READ ONLY. */
   async holdConnection(scope: Scope, options: HoldOptions = NO_OPTIONS, plain?: PlainTransaction<T>): Promise<C> {
-    const connection = await this.queue.waitFor(wait =>
-      this.connectFor(scope, this.withBookmark(scope, copyWith(options, { signal: options.signal ?? wait }))),
-    )
+    let connection: C
+    try {
+      connection = await this.queue.waitFor(wait =>
+        this.connectFor(scope, this.withBookmark(scope, copyWith(options, { signal: options.signal ?? wait }))),
+      )
+    } catch (error) {
+      this.#connectError = error
+      throw error
+    }
 
     const preparing = this.#keep(connection, this.#firstStateOn(connection, plain))
     if (preparing !== undefined) await preparing
@@ -253,8 +263,10 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     return error
   }
 
-  protected enqueue<R>(job: () => Promise<R>): Promise<R> {
-    return this.isReleased ? Promise.reject(new Error('Client was released and is not queryable')) : this.queue.run(job)
+  protected enqueue<R>(job: () => Promise<R>, alwaysRuns?: () => boolean): Promise<R> {
+    return this.isReleased
+      ? Promise.reject(new Error('Client was released and is not queryable'))
+      : this.queue.run(job, alwaysRuns)
   }
 
   protected readyFor(scope: Scope, text: string | undefined, options?: QueryOptions): Promise<void> | undefined {
@@ -283,7 +295,10 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     const ready = this.#whenReady(scope, text, NO_OPTIONS)
     if (ready !== undefined) await ready
 
-    return runStream(this, scope, text, work)
+    return runStream(this, scope, text, work).catch(error => {
+      if (this.#failsWaiting(text ?? '', error)) this.queue.failWaiting(error)
+      throw error
+    })
   }
 
   /** Runs the statement at the head of the queue, and leaves the client as the server would if it was cancelled unsent. */
@@ -291,12 +306,27 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     try {
       return await this.runNow(input, values, options)
     } catch (error) {
+      if (this.#failsWaiting(input, error)) this.queue.failWaiting(error)
       if (!this.queue.isCancelled) throw error
 
       if (this.inTransaction && !this.#connection.transaction.hasFailed) await this.#connection.abort()
       if (this.heldConnection?.isNeeded === false) this.releaseConnection()
       throw error
     }
+  }
+
+  /** Whether the statements behind this failed one must fail with it: see `StatementQueue.failWaiting`. */
+  #failsWaiting(input: Input<T>, error: unknown): boolean {
+    if (this.heldConnection !== undefined || !this.queue.hasWaiting) return false
+
+    const { kind, transactionAfter, leavesState } = this.#factsOf(input)
+    if (transactionAfter === 'open') return true
+    // On a server, a cancel request ends only one statement, but it never finds a SET waiting.
+    return this.queue.isCancelled ? kind === 'session' || leavesState : error === this.#connectError
+  }
+
+  #factsOf(input: Input<T>): SqlStatement {
+    return this.statements.classify(this.statements.textOf(input)).statement
   }
 
   /** Waits for the acknowledgement of the previous commit, and for the database. `undefined`: there is nothing to wait for. */

@@ -8,6 +8,8 @@ export class StatementQueue {
   #isAborted = false
   /** The error for the statement at the head of the queue, if that one was cancelled. */
   #cancellation: Error | undefined
+  /** How many of the next statements fail, and why: see {@link failWaiting}. */
+  #failure: { readonly error: unknown; count: number } | undefined
   #wait: AbortController | undefined
   #rejectRead: ((error: Error) => void) | undefined
   readonly #isClosed: () => boolean
@@ -23,14 +25,21 @@ export class StatementQueue {
     return this.#length === 0
   }
 
+  /** Whether any statement waits behind the current one. */
+  get hasWaiting(): boolean {
+    return this.#length > 1
+  }
+
   /** Resolves when all statements have ended, and after them the job that was given to `finally`. */
   get settled(): Promise<unknown> {
     return this.#tail
   }
 
-  run<T>(statement: () => Promise<T>): Promise<T> {
+  /** `alwaysRuns`: whether {@link failWaiting} spares the statement. It is called at the statement's turn. */
+  run<T>(statement: () => Promise<T>, alwaysRuns?: () => boolean): Promise<T> {
     // Most clients send one statement at a time, which needs no chain of promises.
-    const result = this.#length++ === 0 ? statement() : this.#tail.then(this.#unlessClosed(statement))
+    const result =
+      this.#length++ === 0 ? statement() : this.#tail.then(this.#unlessFailed(this.#unlessClosed(statement), alwaysRuns))
     const settled = () => {
       this.#cancellation = undefined
       if (--this.#length === 0) this.#onDrain?.()
@@ -44,6 +53,15 @@ export class StatementQueue {
     this.#isAborted = true
     this.#rejectRead?.(terminated())
     this.#wait?.abort(terminated())
+  }
+
+  /**
+   * Fails the statements that wait behind the current one, which has not reached a server. They were queued in the belief that
+   * it would run, and would otherwise lack its transaction or its role. With a plain pool, the checkout would have failed.
+   * Statements that come after the error, such as an ORM's ROLLBACK or a retry, run as usual.
+   */
+  failWaiting(error: unknown): void {
+    this.#failure = { error, count: this.#length - 1 }
   }
 
   /**
@@ -113,6 +131,16 @@ export class StatementQueue {
   /** Runs a job after all statements. */
   finally(job: () => void): void {
     this.#tail = this.#tail.then(job)
+  }
+
+  #unlessFailed<T>(statement: () => Promise<T>, alwaysRuns: (() => boolean) | undefined): () => Promise<T> {
+    return () => {
+      const failure = this.#failure
+      if (failure === undefined || failure.count === 0) return statement()
+
+      failure.count--
+      return alwaysRuns?.() ? statement() : Promise.reject(failure.error)
+    }
   }
 
   /**

@@ -261,8 +261,10 @@ export class Checkout extends SqlCheckout<PostgresTypes, HeldConnection> {
       // A very short time-out may have ended one of our statements behind the SET.
       if (result === undefined && (error === undefined || codeOf(error) === QUERY_CANCELED))
         return await this.#setOn(heldConnection, statement)
-      heldConnection.transaction.kept.isSpoiled ||= error !== undefined && breaksConnection(error)
+      const isBroken = error !== undefined && breaksConnection(error)
+      heldConnection.transaction.kept.isSpoiled ||= isBroken
       this.releaseConnection()
+      if (result === undefined && isBroken) this.queue.failWaiting(error)
       if (result === undefined) throw error
     }
     this.#routedReads!.settings = settings

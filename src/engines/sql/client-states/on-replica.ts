@@ -2,6 +2,7 @@ import type { PrimaryReason } from '../../../core/events/primary-reason.js'
 import { noteError } from '../../../core/execution/node-errors.js'
 import { Reroute } from '../../../core/routing/reroute.js'
 import { takesSnapshot } from '../../../core/transaction/transaction-steps.js'
+import type { SqlClassified } from '../classified.js'
 import { type ClientStatement, type Effect, type SqlHeldConnection, sessionOf } from '../held-connection.js'
 import { MovableTransaction } from '../movable-transaction.js'
 import { NeedsPrimaryError } from '../needs-primary-error.js'
@@ -11,7 +12,7 @@ import type { SqlTypes } from '../sql-types.js'
 import type { Client, ClientState, Running, StreamStatement } from './client-state.js'
 import { finishStatement, notePlainStatement } from './finish-statement.js'
 import { logRetry, publishReroute, rerouteFor } from './retry-on-primary.js'
-import { withBookmark } from './unconnected.js'
+import { runsAnywhere, withBookmark } from './unconnected.js'
 
 /** A statement of a transaction that has just moved, and the connection to the primary on which it runs. */
 interface Moved<T extends SqlTypes> {
@@ -102,7 +103,7 @@ export class OnReplica<T extends SqlTypes> implements ClientState<T> {
     const { transaction } = this.#replica
     const { classified, scope, options } = statement
     const canMove = this.#movable.canMoveFor(statement)
-    const abort = (error: unknown) => this.#abortDeferred(statement, error)
+    const abort = (error: unknown) => this.#failUnsent(statement, error)
     const stay = () => undefined
 
     if (canMove && this.#movable.shouldLeave(statement, effect)) {
@@ -156,7 +157,7 @@ export class OnReplica<T extends SqlTypes> implements ClientState<T> {
 
       // The client's settings may have failed behind the BEGIN. A BEGIN that fails must leave no transaction.
       if (isFirst && replica.inTransaction) client.releaseConnection()
-      if (error instanceof NeedsPrimaryError) return await this.#abortDeferred(statement, error)
+      if (error instanceof NeedsPrimaryError) return await this.#failUnsent(statement, error)
       movable.failed(statement, effect)
       throw error
     }
@@ -165,11 +166,14 @@ export class OnReplica<T extends SqlTypes> implements ClientState<T> {
   /**
    * Rejects with the error of a statement that was not sent. On the primary, its error would have aborted the transaction.
    * Without that, a later write could move a deferred transaction after all, and commit without this one.
+   * Any other transaction goes on, but what is queued must not run without the state that the statement would have left.
    */
-  async #abortDeferred(statement: ClientStatement<T>, error: unknown): Promise<never> {
+  async #failUnsent(statement: ClientStatement<T>, error: unknown): Promise<never> {
     if (this.#plain?.isDeferred && this.#client.state === this) {
       await this.#replica.abort()
       this.#movable.failed(statement, 'none')
+    } else if (mayLeaveState(statement.classified)) {
+      this.#client.queue.failWaiting(error)
     }
     throw error
   }
@@ -197,4 +201,10 @@ export class OnReplica<T extends SqlTypes> implements ClientState<T> {
     const classified = statements.classify(statements.textOf(input), options, primary.transaction.kept)
     return { primary, statement: { ...statement, reason, classified } }
   }
+}
+
+/** In a read-only transaction, an ordinary write would have failed on any server. */
+function mayLeaveState(classified: SqlClassified): boolean {
+  const { kind, leavesState, isMulti } = classified.statement
+  return kind === 'write' ? leavesState || isMulti : !runsAnywhere(classified)
 }
