@@ -4,11 +4,13 @@ import { createRequire } from 'node:module'
 import pg from 'pg'
 import { type Tidemark, type TidemarkConfig, tidemark } from '../../../src/engines/postgres/index.js'
 import { PATIENCE_MS } from './connection.js'
-import type { ClientStatement } from './draw-clients.js'
+import type { ClientStatement, QueueStep } from './draw-clients.js'
 
 const Cursor = createRequire(import.meta.url)('pg-cursor')
 const AS_TEXT = { getTypeParser: () => (text: string) => text } as unknown as pg.CustomTypesConfig
 const MOST_ROWS = 1_000
+const FULL_FOR_MS = 20
+const TIMED_OUT = 'error Error: timeout exceeded when trying to connect'
 
 export interface Answers {
   readonly plain: string
@@ -47,6 +49,18 @@ export class ClientPair {
     return this.#onBoth(side => side.query(statements))
   }
 
+  /** Queues the statements on a new client of each pool. After a timeout, a plain pool has given no client, so none has run. */
+  queue({ statements, pool }: QueueStep): Promise<Answers> {
+    return this.#onBoth(async (side, { db, plain }) => {
+      if (side === plain && pool === 'timeout') return statements.map(() => TIMED_OUT).join('; ')
+      if (side === plain || pool === 'free') return side.queue(statements)
+
+      const free = await fillPrimaryPool(db, pool === 'timeout' ? FULL_FOR_MS : undefined)
+      if (pool === 'full') setTimeout(free, FULL_FOR_MS)
+      return side.queue(statements, free).finally(free)
+    })
+  }
+
   async release(): Promise<void> {
     this.#opened?.plain.release()
     this.#opened?.library.release()
@@ -58,12 +72,12 @@ export class ClientPair {
     this.#opened = undefined
   }
 
-  async #onBoth(run: (side: Side) => Promise<string>): Promise<Answers> {
+  async #onBoth(run: (side: Side, opened: Opened) => Promise<string>): Promise<Answers> {
     const opened = this.#opened
     if (opened === undefined) throw new Error('call open() first')
 
     const before = opened.session.lastOutcome
-    const [plain, library] = await Promise.all([unlessStuck(run(opened.plain)), unlessStuck(run(opened.library))])
+    const [plain, library] = await Promise.all([unlessStuck(run(opened.plain, opened)), unlessStuck(run(opened.library, opened))])
     const outcome = opened.session.lastOutcome
     return { plain, library, isFromReplica: outcome !== before && outcome?.reason === undefined }
   }
@@ -92,6 +106,19 @@ class Side {
     return answers.join('; ')
   }
 
+  async queue(statements: readonly ClientStatement[], onError?: () => void): Promise<string> {
+    const connecting = this.pool.connect()
+    const failed = (error: pg.DatabaseError) => {
+      onError?.()
+      return describeError(error)
+    }
+
+    const answers = await Promise.all(statements.map(each => connecting.then(client => this.#run(client, each)).catch(failed)))
+    const client = await connecting.catch(() => undefined)
+    client?.release()
+    return answers.join('; ')
+  }
+
   release(): void {
     this.#client?.release()
     this.#client = undefined
@@ -106,6 +133,21 @@ class Side {
     const prepared = this.#prepared.get(key) ?? { name, text, values: [...values] }
     this.#prepared.set(key, prepared)
     return describeResult(await target.query(prepared))
+  }
+}
+
+/** Takes all connections, and returns what frees them. The timeout applies only meanwhile, so a busy machine fails nothing else. */
+async function fillPrimaryPool(db: Tidemark, timeoutMs: number | undefined): Promise<() => void> {
+  const { executor, cluster }: Tidemark['core'] = Reflect.get(db, 'core')
+  const primary = executor.targetOf(cluster.primary!)
+  const { options } = primary.pool
+  const usualMs = options.connectionTimeoutMillis
+  const leases = await Promise.all(Array.from({ length: options.max }, () => primary.acquired()))
+  options.connectionTimeoutMillis = timeoutMs ?? usualMs
+
+  return () => {
+    if (leases.length > 0) options.connectionTimeoutMillis = usualMs
+    for (const lease of leases.splice(0)) lease.release()
   }
 }
 

@@ -26,7 +26,15 @@ export type ClientStatement = Statement & { readonly form?: Form }
 /** The fuzzer counts the replica's reads that follow a statement with a `mark`. */
 type Marked = ClientStatement & { readonly mark?: 'a set-up' | 'a plain BEGIN' | 'READ ONLY' }
 
+/** A new client queues all statements at once. The primary's pool has room, is full for a moment, or is full until a timeout. */
+export interface QueueStep {
+  readonly kind: 'queue'
+  readonly statements: readonly ClientStatement[]
+  readonly pool: 'free' | 'full' | 'timeout'
+}
+
 export type ClientStep =
+  | QueueStep
   | ({ readonly kind: 'send' } & Marked)
   | { readonly kind: 'query'; readonly statements: readonly ClientStatement[] }
   | { readonly kind: 'release' }
@@ -45,6 +53,9 @@ interface Draw {
 }
 
 const CLIENTS = 25
+const QUEUES = 6
+/** These need a connection to the primary, whatever the options. */
+const CONNECTING = ['begin isolation level serializable', 'set role reader', "select become('ann', false)"]
 const CARRIED = OTHER_SETTINGS.filter(([name]) => /^(TimeZone|\w+Style|extra_float_digits|bytea_output)$/.test(name))
 /** Without the extension's setting: it is loaded on a used connection, and not on a new one. */
 const SETTINGS = [...TENANT_SETTINGS, ROLE, ...OTHER_SETTINGS.filter(([name]) => !name.includes('.'))]
@@ -76,7 +87,7 @@ const STATELESS = /^set (datestyle|time zone)|^insert into (stamps|calls)|travel
 /** A prepared statement keeps the meaning that its literals had on the connection's first use. */
 const PREPARABLE = /^(select|insert|update) [^';]*$/
 
-/** Without an environment, the size of the pool and the dry run are drawn, too. */
+/** Without an environment, the size of the pool, the dry run and queued statements are drawn, too. */
 export function drawClients(seed: number, environment?: Environment): LibraryScenario {
   const random = new Random(seed)
   const options = {
@@ -89,7 +100,19 @@ export function drawClients(seed: number, environment?: Environment): LibrarySce
 
   const draw = { random, keepsState: environment?.pooler !== 'transaction', hasCursors: !breaksCursors(environment ?? BARE) }
   const steps = Array.from({ length: CLIENTS }, () => [...drawClient(draw), ...drawPoolQueries(draw)]).flat()
-  return { options, steps }
+  const queues = environment === undefined ? Array.from({ length: QUEUES }, () => drawQueue(draw)) : []
+  return { options, steps: [...steps, ...queues] }
+}
+
+function drawQueue(draw: Draw): QueueStep {
+  const { random } = draw
+  const pool = random.pick(['free', 'full', 'timeout'] as const)
+  const first = pool === 'timeout' ? [{ text: random.pick(CONNECTING) }] : upTo(random, 2, () => [drawSetUp(draw)])
+  const statements: Marked[] = [...first, drawStatement(draw, false), ...drawTransaction(draw), drawRead(random)]
+
+  // A queue cannot stop where a read-only transaction meets its stated limit.
+  if (statements.some(({ mark }) => mark === 'READ ONLY')) return drawQueue(draw)
+  return { kind: 'queue', pool, statements: statements.map(each => ({ ...each, form: drawForm(draw, each) })) }
 }
 
 function drawClient(draw: Draw): ClientStep[] {

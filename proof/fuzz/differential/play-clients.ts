@@ -121,7 +121,10 @@ class Player {
     if (step.kind === 'release') return undefined
 
     this.#seen.count('statements', step.statements.length)
-    return this.#rig.pair.query(step.statements)
+    if (step.kind === 'query') return this.#rig.pair.query(step.statements)
+
+    this.#seen.count(`queues (pool: ${step.pool})`)
+    return this.#rig.pair.queue(step)
   }
 
   async #send(step: Extract<ClientStep, { kind: 'send' }>): Promise<Answers | undefined> {
