@@ -12,6 +12,7 @@
  */
 import type { NextFunction, Request, Response } from 'express'
 import { publish } from '../../core/events/events.js'
+import { COMMITTED } from '../../core/routing/write-policy.js'
 import type { HttpDatabase, HttpSession } from '../exchange.js'
 import { noteEnd } from './node-headers.js'
 
@@ -28,6 +29,7 @@ interface Login {
 /** The part of express-session's store that is used here. `login.save` calls `set` of the request's store. */
 interface LoginStore {
   set(id: string, login: Login, done: Done): void
+  touch?(id: string, login: Login, done?: Done): void
 }
 
 /** The properties that express-session adds to a request. */
@@ -165,13 +167,36 @@ class LoginSaver {
     const request = this.#request
     const isSaved = request.session && this.#lastSave?.text === textOf(request.session)
     request.sessionStore = isSaved ? withSet(this.#store, (_id, _login, done) => done()) : this.#store
+
+    // Here express-session usually writes only that the login was used. No later read has to see that, so it stays out of the
+    // request's session. Commit wait still delays the response for any other write, so a dry run must know the request.
+    const { guarantee, needs } = this.#session
+    const ending = this.#db.session(undefined, { request: guarantee === 'commit-wait' ? needs.request : undefined })
+    const restoreTouch = this.#touchWithoutWaiting(ending)
     try {
-      // Here express-session writes only that the login was used. No later read has to see that, so the write
-      // runs in a session of its own and not in that of the request.
-      return this.#db.session().run(() => this.#originalEnd(...args))
+      return ending.run(() => this.#originalEnd(...args))
     } finally {
+      restoreTouch?.()
       request.sessionStore = this.#watchedStore
     }
+  }
+
+  /**
+   * Lets the store's `touch` wait for no replica, until the returned function is called. That must not apply to all of `end`,
+   * which may also save or destroy a login, and runs other middleware. express-session calls `touch` on the store itself, which
+   * all requests share, but it does so synchronously.
+   */
+  #touchWithoutWaiting(ending: HttpSession): (() => void) | undefined {
+    const store = this.#store
+    const { touch } = store
+    if (typeof touch !== 'function') return undefined
+
+    const isOwn = Object.hasOwn(store, 'touch')
+    Reflect.set(store, 'touch', (id: string, login: Login, done?: Done) => {
+      const touching = this.#db.session(undefined, { writePolicy: COMMITTED })
+      return touching.run(() => touch.call(store, id, login, error => ending.run(() => done?.(error))))
+    })
+    return () => (isOwn ? Reflect.set(store, 'touch', touch) : Reflect.deleteProperty(store, 'touch'))
   }
 }
 
