@@ -20,14 +20,24 @@ const MINUTE = 60_000
 
 type World = Pick<ReturnType<typeof simulatedWorld>, 'simulation' | 'during'>
 
+function exchangeOf(db: SimulatedDatabase) {
+  return tokenExchange({ session: (...args) => Object.assign(db.session(...args), { run: <R>(fn: () => R) => fn() }) })
+}
+
+/** The headers that a call to another service gets. */
+async function headersOfCall(currentSession: SimulatedSession) {
+  const origin = 'https://orders.example'
+  const services = betweenServices({ currentSession }, { origins: [origin] })
+  return (await services.call('GET', origin, async sent => ({ sent, headers: {} }))).sent
+}
+
 function browserIn({ simulation, during }: World) {
   const jar = new Map<string, { readonly pair: string; readonly until: number }>()
   const pairs = () => [...jar.values()].filter(({ until }) => until > simulation.now()).map(({ pair }) => pair)
 
   /** The browser has the response's cookies only after `arrive()`. */
   async function send<T>(db: SimulatedDatabase, method: string, work: (session: SimulatedSession) => Promise<T>, status = 200) {
-    const open = tokenExchange({ session: (...args) => Object.assign(db.session(...args), { run: <R>(fn: () => R) => fn() }) })
-    const { session, apply } = open(new Headers({ cookie: pairs().join('; ') }), { method })
+    const { session, apply } = exchangeOf(db)(new Headers({ cookie: pairs().join('; ') }), { method })
     const result = await during(() => work(session))
     const headers = new Headers()
     apply(headers, status)
@@ -158,7 +168,35 @@ describe.each([
     cluster.stop('a')
     await pass(5_000)
 
-    expect(await browser.read(db, 'k')).toMatchObject({ rung: 'replica', guarantee: 'read-your-writes', setCookies: [] })
+    expect(await browser.read(db, 'k')).toMatchObject({ rung: 'replica', guarantee: 'eventual', setCookies: [] })
+  })
+
+  test.each([
+    ['busy', 60 * MINUTE],
+    ['idle', 1_000],
+  ])('a write that a stream makes long after its window is seen by a process that is %s', async (_, idleAfterMs) => {
+    const { db, start, pass, othersWrite, during, pauseReplicas, browser } = await begin()
+    const reader = await start('reader', idleAfterMs)
+    ;(await browser.send(db, 'POST', async session => session.expectLateWrites(MINUTE))).arrive()
+    await othersWrite()
+    await pass(3 * MINUTE)
+    pauseReplicas()
+    await during(() => db.write([['k', 'written']]))
+
+    expect(await browser.read(reader, 'k')).toMatchObject({ result: 'written', guarantee: 'read-your-writes' })
+  })
+
+  test('an ended stream needs the primary only once', async () => {
+    const { db, pass, othersWrite, pauseReplicas, browser } = await begin()
+    await browser.write(db, 'k')
+    ;(await browser.send(db, 'POST', async session => session.expectLateWrites(MINUTE))).arrive()
+    await pass(3 * MINUTE)
+    await browser.read(db, 'k')
+    await pass(1_000)
+    pauseReplicas()
+    await othersWrite()
+
+    expect(await browser.read(db, 'k')).toMatchObject(FOUND_AT_NO_COST)
   })
 
   test("a failover that loses only the writes of others reports no loss, even if a new process's floor is lost", async () => {
@@ -207,9 +245,45 @@ describe.each([
     await pass(3 * MINUTE)
 
     const { result: currentSession } = (await browser.send(db, 'GET', async session => session)).arrive()
-    const origin = 'https://orders.example'
-    const sent = await betweenServices({ currentSession }, { origins: [origin] }).call('GET', origin, async headers => headers)
-    expect(db.session(sent['Tidemark-Token']).history.writes.isZero).toBe(false)
+    expect(db.session((await headersOfCall(currentSession))['Tidemark-Token']).history.uncertain).toBe(true)
+  })
+
+  test('a service reads during an outage as its caller does, and is uncertain without the matching note', async () => {
+    const { cluster, db, pass, during, browser } = await begin()
+    await browser.write(db, 'k')
+    await pass(2_000)
+    cluster.stop('a')
+    await pass(2 * MINUTE)
+
+    const { result: sent } = (await browser.send(db, 'GET', headersOfCall)).arrive()
+    const baggage = Object.entries(sent).map(([name, value]) => `${name.toLowerCase()}=${value}`)
+    for (const headers of [sent, { baggage: baggage.join() }]) {
+      const { session } = exchangeOf(db)(new Headers(headers), { method: 'GET' })
+      expect(await during(() => session.read(['k']))).toMatchObject([{ value: 'written' }])
+      expect(session.lastOutcome).toMatchObject({ rung: 'replica', guarantee: 'eventual' })
+    }
+
+    for (const note of ['', 'garbage', sent['Tidemark-Expired'].replace(/^.{8}/, 'AAAAAAAA')]) {
+      expect(exchangeOf(db)(new Headers({ ...sent, 'Tidemark-Expired': note })).session.history.uncertain).toBe(true)
+    }
+  })
+
+  test('a service sees an expired write for which its caller knows no floor', async () => {
+    const { db, start, pass, during, pauseReplicas, browser } = await begin()
+    const idle = await start('idle', 1_000)
+    const early = await browser.post(db, 'early')
+    await pass(5_000)
+    pauseReplicas()
+    await browser.write(db, 'late')
+    early.arrive()
+    await pass(2 * MINUTE)
+
+    const { result: sent } = (await browser.send(idle, 'GET', headersOfCall)).arrive()
+    const { session } = exchangeOf(db)(new Headers(sent), { method: 'GET' })
+    const ladder = [replica({ maxLagMs: 60 * MINUTE }), primary()]
+
+    expect(sent).toHaveProperty('Tidemark-Expired')
+    expect(await during(() => session.read(['late'], { ladder }))).toMatchObject([{ value: 'written' }])
   })
 
   test("the dashboard's explanation accepts every cookie", async () => {

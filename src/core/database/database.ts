@@ -259,6 +259,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
       ignoredTokens: this.#ignoredTokens,
       stored: this.#stored,
       latestPosition: () => this.executor.latestPosition(),
+      hasPrimary: () => this.cluster.writable && !this.isIdle,
       positionAfter: time => this.#samples.after(time),
       region: this.cluster.region,
       isCertain: session => this.executor.isCertain(session),

@@ -338,18 +338,22 @@ export class Session {
 
   /**
    * @internal The client may have had tokens that have expired. Their writes were acknowledged before the time `before`, in
-   * milliseconds since 1970: see `expired-writes.ts`. `covered`: tokens whose unknown writes are as old, so that the floor
-   * replaces their uncertainty. Call this before the session is used.
+   * milliseconds since 1970: see `expired-writes.ts`. Call this before the session is used.
+   *
+   * `covered`: old tokens whose uncertainty must not fail a read during an outage. Their responses may have written until now,
+   * so only a floor of the present replaces it. A read that has to go without that floor says `eventual`.
    */
   allowForExpiredTokens(before: number, covered: readonly ConsistencyToken[] = []): void {
     // Otherwise forged cookies could cause position queries.
     if (this.accepted.length === 0) return
 
     const { clock, positionAfter, hasRegions } = this.#context
-    this.causal.expired = new ExpiredWrites(Math.min(before, clock.wallNow()), positionAfter)
-
     // An unknown write may be in another region, about which the floor says nothing.
-    if (covered.length === 0 || !this.history.uncertain || hasRegions) return
+    const covers = covered.length > 0 && this.history.uncertain && !hasRegions && this.#context.hasPrimary?.() === false
+    const time = covers ? clock.wallNow() : Math.min(before, clock.wallNow())
+    this.causal.expired = laterOf(this.causal.expired, new ExpiredWrites(time, positionAfter))
+    if (!covers) return
+
     this.#coveredTokens = covered
     this.causal.isInDoubt = this.#acceptTokensAgain().uncertain
   }
@@ -427,6 +431,16 @@ export class Session {
     // A job may not know the user, so it cannot make up for a lookup that this request has deferred.
     if (this.#store?.mayHaveLaterPosition) return this.clientToken(joinHistories(this.history, UNCERTAIN_HISTORY))
     return this.clientToken(this.causal.withExpired(this.causal.forToken))
+  }
+
+  /** @internal The two parts of {@link token}, if its floor for expired tokens could fail a read: see `expired-note.ts`. */
+  tokenWithoutExpired(): { readonly token: ConsistencyToken; readonly before: number } | undefined {
+    const { expired, forToken } = this.causal
+    // The floor of a receiver in another region would say nothing about the writes in this one.
+    if (expired === undefined || this.#context.hasRegions || this.#store?.mayHaveLaterPosition) return undefined
+
+    const isHarmless = expired.areCoveredBy(forToken) || (expired.floor !== undefined && this.#context.hasPrimary?.() !== false)
+    return isHarmless ? undefined : { token: this.clientToken(forToken), before: expired.before }
   }
 
   /** The next request gets the store's floor anew. In a token, the floor would count as a write of the user. */

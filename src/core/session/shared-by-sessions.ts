@@ -29,6 +29,8 @@ export interface SharedBySessions<S> {
   keptOf?(position: Position): Promise<Position>
   /** A position that includes every commit that was acknowledged before this call. `undefined`: not known. Never rejects. */
   latestPosition?(): Promise<Position | undefined>
+  /** @internal Whether the primary is known to answer. An idle process does not know. Default true. */
+  hasPrimary?(): boolean
   /** @internal See `PrimarySamples.after`. Default: no position is known. */
   readonly positionAfter?: PositionAfter | undefined
   /**

@@ -9,6 +9,7 @@ import type { Session } from '../../core/session/session.js'
 import { checkDatabase } from '../../core/support/check-database.js'
 import { requirePeer } from '../../core/support/require-peer.js'
 import { isTokenText, listItems, TOKEN_HEADER } from '../protocol/carrier.js'
+import { applyExpiredNote, EXPIRED_HEADER, expiredNoteFor, type NotedTokens } from '../protocol/expired-note.js'
 import { checkHeader } from '../protocol/origins.js'
 
 export interface BaggageOptions {
@@ -53,7 +54,9 @@ export async function tokenBaggage(
       if (session === undefined) return work()
       const entry: BaggageEntry = { value: session.token() }
       const baggage = (propagation.getActiveBaggage() ?? propagation.createBaggage()).setEntry(key, entry)
-      return context.with(propagation.setBaggage(context.active(), baggage), work)
+      const note = expiredNoteFor(session, entry.value)
+      const noted = note === undefined ? baggage : baggage.setEntry(EXPIRED_HEADER.toLowerCase(), { value: note })
+      return context.with(propagation.setBaggage(context.active(), noted), work)
     },
     get token() {
       return propagation.getActiveBaggage()?.getEntry(key)?.value
@@ -62,9 +65,13 @@ export async function tokenBaggage(
 }
 
 /** The tokens in a request's `baggage` header, which looks like this: `name=value;property, name=value`. */
-export function tokensInBaggage(value: string | null, header: string): readonly string[] {
+export function tokensInBaggage(value: string | null, header: string): NotedTokens {
+  return applyExpiredNote(valuesIn(value, header).filter(isTokenText), valuesIn(value, EXPIRED_HEADER)[0])
+}
+
+function valuesIn(value: string | null, header: string): readonly string[] {
   const prefix = `${header.toLowerCase()}=`
   if (!value?.includes(prefix)) return []
   const ours = listItems(value).filter(item => item.startsWith(prefix))
-  return ours.map(item => item.slice(prefix.length).split(';')[0]!.trim()).filter(isTokenText)
+  return ours.map(item => item.slice(prefix.length).split(';')[0]!.trim())
 }

@@ -4,6 +4,7 @@ import type { Session } from '../../core/session/session.js'
 import { checkDatabase } from '../../core/support/check-database.js'
 import { EMPTY_HISTORY, sameHistory } from '../../core/token/history.js'
 import { listItems, TOKEN_HEADER } from '../protocol/carrier.js'
+import { EXPIRED_HEADER, expiredNoteFor } from '../protocol/expired-note.js'
 import { checkHeader, checkOrigins } from '../protocol/origins.js'
 import { mayWrite } from '../request/request-facts.js'
 import { followRedirects, type SendRequest } from './follow-redirects.js'
@@ -70,8 +71,9 @@ export function betweenServices(db: { readonly currentSession: Session | undefin
     if (lookup !== undefined) await lookup
     // Sent even when empty, because the header asks the service to answer by header.
     const token = sameHistory(session.causal.withExpired(session.history), EMPTY_HISTORY) ? '' : session.token()
+    const note = expiredNoteFor(session, token)
     try {
-      const answer = await send({ [header]: token })
+      const answer = await send({ [header]: token, ...(note && { [EXPIRED_HEADER]: note }) })
       acceptAnswer(session, answer, header, mayWrite(method))
       return answer
     } catch (error) {

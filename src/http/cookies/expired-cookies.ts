@@ -78,7 +78,7 @@ export function allowForExpiredCookies(session: Session, browser: BrowserState):
   const bounds = [...lapsed.map(last => expiredBefore(last, browser)), ...lateWindows(lasts, browser)]
   if (bounds.length === 0 || session.accepted.length === 0) return
 
-  const covered = lapsed.filter(last => hasEnded(last, browser)).map(({ token }) => token)
+  const covered = lapsed.filter(last => isOldUncertainty(last, browser)).map(({ token }) => token)
   session.allowForExpiredTokens(Math.max(...bounds), covered)
 
   // The fallback token makes the session uncertain.
@@ -126,8 +126,8 @@ function lateWindows(lasts: readonly Last[], { lasting }: BrowserState): readonl
   return lasting.lateWindows.filter(end => !isIncluded(end))
 }
 
-/** Whether the writes that make this token uncertain, such as those of a WebSocket, are older than the floor. */
-function hasEnded(last: Last, { held, now }: BrowserState): boolean {
+/** Whether the token is uncertain, and its window is long over. That proves nothing, because a stream may outlast its window. */
+function isOldUncertainty(last: Last, { held, now }: BrowserState): boolean {
   const content = readToken(last.token)
   if (content === undefined || !content.history.uncertain || held.includes(last.token)) return false
   return Math.max(content.issuedAt, content.history.lateUntil ?? 0) <= now - EXPIRED_MS

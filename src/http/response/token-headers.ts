@@ -4,6 +4,7 @@ import { tokensInBaggage } from '../client/baggage.js'
 import type { Cookie, TokenCookies } from '../cookies/cookies.js'
 import { isLasting, LastingCookies } from '../cookies/lasting-cookies.js'
 import { isMark, isTokenText, listItems, MAX_TOKENS, REPLACES_SUFFIX, tokenName } from '../protocol/carrier.js'
+import { applyExpiredNote, EXPIRED_HEADER } from '../protocol/expired-note.js'
 import type { HeaderReader, Line } from '../protocol/headers.js'
 import { tokensEndedBy, tokensReplacedBy } from '../protocol/replaced-tokens.js'
 
@@ -44,6 +45,8 @@ export interface Received {
   readonly marks: readonly string[]
   /** The client has dropped tokens, or sent more than are read. */
   readonly incomplete: boolean
+  /** From another service: see `NotedTokens.expiredBefore`. */
+  readonly expiredBefore: number
 }
 
 const NO_TOKENS: Received = {
@@ -54,6 +57,7 @@ const NO_TOKENS: Received = {
   tokens: [],
   marks: [],
   incomplete: false,
+  expiredBefore: 0,
 }
 
 export function readTokens(request: HeaderReader, headerName: string, tokenCookies: TokenCookies): Received {
@@ -67,19 +71,20 @@ export function readTokens(request: HeaderReader, headerName: string, tokenCooki
   const items = listItems(listed).filter(isTokenText)
   const inHeader = items.filter(item => !isMark(item))
   // If there are too many, the newest count. Browsers and Tidemark's own client send the oldest first.
-  const header = inHeader.slice(-MAX_TOKENS)
+  const { tokens: header, expiredBefore } = applyExpiredNote(inHeader.slice(-MAX_TOKENS), request.get(EXPIRED_HEADER))
   const cookies = inCookies.slice(-MAX_TOKENS)
   const marks = items.filter(isMark).slice(-MAX_TOKENS)
   // Baggage comes from another service, not from the client. So tokens beyond the limit do not make the
   // client's tokens incomplete.
-  const inBaggage = tokensInBaggage(baggage, headerName).slice(-MAX_TOKENS)
+  const inBaggage = tokensInBaggage(baggage, headerName)
   return {
     hasTokenHeader: listed !== null,
     cookies,
     lasting,
     header,
-    tokens: [...new Set([...cookies, ...lasting.tokens, ...header, ...inBaggage])],
+    tokens: [...new Set([...cookies, ...lasting.tokens, ...header, ...inBaggage.tokens.slice(-MAX_TOKENS)])],
     marks,
+    expiredBefore: Math.max(expiredBefore, inBaggage.expiredBefore),
     incomplete: marks.length > 0 || inHeader.length > MAX_TOKENS || inCookies.length > MAX_TOKENS,
   }
 }
