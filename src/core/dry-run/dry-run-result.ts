@@ -82,7 +82,7 @@ function mostly(statements: readonly PrimaryStatement[], reads: number): string 
 function describeLag({ lag, guarantee }: DryRunFacts): string[] {
   if (lag.count === 0) return []
   const cost = guarantee === 'commit-wait' ? ' Once replicas are on, each commit will wait for those that keep up.' : ''
-  return [`Replication lag was ${usualLag(lag)}.${cost}`]
+  return [`The freshest replica's lag was ${usualLag(lag)}.${cost}`]
 }
 
 function usualLag(lag: HistogramSnapshot): string {
