@@ -15,6 +15,7 @@ const WITHOUT_WRITES = {
     "SELECT pg_advisory_xact_lock(hashtext('job'))",
     'DECLARE c CURSOR FOR SELECT 1',
     'FETCH c',
+    'SELECT amname FROM pg_am',
     'COMMIT',
   ],
   mysql: ['SET @tenant = 1', 'SELECT id FROM notes', "SELECT GET_LOCK('job', 0)", ...IN_TRANSACTION, 'COMMIT'],
@@ -55,8 +56,7 @@ describeRule('every write gets its write policy', {}, servers => {
 
   test('a statement that writes nothing gets no policy, and hides no write', async () => {
     const onlyOne: Exception = ({ path, mode }) => (path !== 'pool.query' || mode !== 'sessions') && 'the test has its own client'
-    const options = servers.engine === 'postgres' ? { waitForCatalog: true } : {}
-    await using table = await Table.open(servers, { except: onlyOne, options })
+    await using table = await Table.open(servers, { except: onlyOne })
     const [cell] = table.cells
     await cell.untilOnReplica()
 

@@ -25,6 +25,7 @@
  * has a transaction that may not need the primary after all.
  */
 import type { Scope } from '../../core/execution/execution-context.js'
+import { COMMITTED } from '../../core/routing/write-policy.js'
 import { Bookmark } from '../../core/session/bookmark.js'
 import type { Session } from '../../core/session/session.js'
 import { copyWith } from '../../core/support/copy-with.js'
@@ -271,7 +272,12 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
 
   protected readyFor(scope: Scope, text: string | undefined, options?: QueryOptions): Promise<void> | undefined {
     const onPrimary = this.heldConnection?.onPrimary
-    return this.statements.readyFor(onPrimary ? 'primary' : scope, text, options, onPrimary === false)
+    if (!onPrimary) return this.statements.readyFor(scope, text, options, onPrimary === false)
+
+    // Nothing is left to route, but the session's write policy could fail a read that is not known to be one.
+    const writePolicy = sessionOf(scope)?.writePolicy
+    const hasPolicy = writePolicy !== undefined && writePolicy !== COMMITTED
+    return this.statements.readyFor('primary', text, hasPolicy ? { writePolicy, ...options } : options)
   }
 
   /** Runs the statement at the head of the client's queue. It may also throw. `isRetry`: see {@link beginAgain}. */

@@ -163,7 +163,7 @@ export abstract class SqlStatements<T extends SqlTypes> {
    */
   abstract isPlainRead(classified: T['classified'], sentAt?: number): boolean | Promise<boolean>
 
-  /** See `WriteOptions.writesNothing`. False in doubt. */
+  /** See `WriteOptions.writesNothing`. */
   writesNothing({ statement, onlyReads }: T['classified']): boolean {
     return statement.writesNothing === true || onlyReads === true
   }
@@ -290,7 +290,7 @@ export abstract class SqlStatements<T extends SqlTypes> {
       guarantee: options.guarantee,
       // A SELECT that calls a function may write. So may a statement that a replica has refused.
       mayWrite: !isRead || classified.onlyReads !== true,
-      writesNothing: this.writesNothing(classified),
+      writesNothing: fallback !== 'needs-primary' && this.writesNothing(classified),
       isPending: isRead && (classified.isPending || classified.statement.isSkimmed),
       isSkimmedRead: isRead && classified.statement.isSkimmed,
       fallback,

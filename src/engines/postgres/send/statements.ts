@@ -106,9 +106,12 @@ export class Statements extends SqlStatements<PostgresTypes> {
   }
 
   override writesNothing(classified: Classified): boolean {
-    const { kind, declaresCursor, functions } = classified.statement
-    const isPlainCursor = kind === 'session' && declaresCursor && functions.length === 0 && classified.reachesCode === false
-    return isPlainCursor || super.writesNothing(classified)
+    if (super.writesNothing(classified)) return true
+
+    const { kind, declaresCursor, functions, isSkimmed } = classified.statement
+    const isQuery = kind === 'read' ? !isSkimmed : kind === 'session' && declaresCursor
+    // Only a view or a policy could make it write. A late catalog lookup is no reason to assume that.
+    return isQuery && functions.length === 0 && (classified.isPending === true || classified.reachesCode !== true)
   }
 
   isRefusal(error: unknown): boolean {
