@@ -16,7 +16,7 @@ export interface Sample {
   readonly appCpu: number
   readonly proxyCpu: number
   readonly yardstickMs: number
-  /** The utilisation of the machine or of the application, whichever is greater. */
+  /** The utilisation of the machine, the application's main thread or the proxy, whichever is greatest. */
   readonly busy: number
   readonly replicaShare: number
   /** The median latencies of a browser's GET, and of a write. */

@@ -37,7 +37,7 @@ interface Report {
 type Variant = DeploymentOptions & Pick<Turn, 'baseline'>
 
 const RATE = 40
-const FULL: Sizes = { warmUp: 1_500, settle: 200, low: 600, spike: 400 }
+const FULL: Sizes = { warmUp: 1_200, settle: 200, low: 600, spike: 400 }
 const QUICK: Sizes = { warmUp: 100, settle: 0, low: 100, spike: 100 }
 
 export async function run(options: Options): Promise<Report> {

@@ -1,6 +1,6 @@
 /** One mode's turn: new processes, a warmup, and a measurement at low lag and in a lag spike. */
 import { median, round } from '../measure.mjs'
-import { cpuUsOf, watchAllChildren } from '../proxy/processes.mjs'
+import { cpuUsOf, runUsOf, watchAllChildren } from '../proxy/processes.mjs'
 import { watchBusy } from '../saturation.mjs'
 import { type Deployment, type DeploymentOptions, withDeployment } from './deployment.js'
 import { Load } from './load.js'
@@ -75,15 +75,15 @@ async function measurePhase({ servers, sizes, rate }: Stage, deployment: Deploym
 /** `seconds` is the planned duration, so that a mode that finishes late does not look cheaper. */
 function watchCpu({ primary }: Servers, { appPid, proxyPid }: Deployment, seconds: number) {
   const proxyUs = () => (proxyPid === undefined ? 0 : cpuUsOf(proxyPid))
-  const before = { appUs: cpuUsOf(appPid), proxyUs: proxyUs() }
+  const before = { appUs: cpuUsOf(appPid), mainThreadUs: runUsOf(appPid), proxyUs: proxyUs() }
   const primaryUs = watchAllChildren(primary.postmasterPid)
-  const busy = watchBusy(appPid)
+  const busy = watchBusy(proxyPid)
 
   const msPerSecond = (us: number) => round(us / 1_000 / seconds, 1)
   return () => ({
     primaryCpu: msPerSecond(primaryUs()),
     appCpu: msPerSecond(cpuUsOf(appPid) - before.appUs),
     proxyCpu: msPerSecond(proxyUs() - before.proxyUs),
-    busy: busy(),
+    busy: Math.max(busy(), round(msPerSecond(runUsOf(appPid) - before.mainThreadUs) / 1_000, 2)),
   })
 }
