@@ -12,8 +12,12 @@ permissions:
 jobs:
   proof:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
-    # As in ci.yml: the tests of some mutants need PgBouncer and HAProxy.
+    timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        script: ['test:nightly', proof]
+    # As in ci.yml: many tests need PgBouncer and HAProxy.
     container:
       image: node:20-bookworm
       options: --init --shm-size 1g
@@ -27,6 +31,8 @@ jobs:
           init-shell: none
       - run: npm ci --no-audit --no-fund
       - run: npm run setup:servers
-      - name: Run the tests that .ci/run leaves out
-        run: npm run test:long -- test/proof/chaos test/proof/environments test/postgres/regions/unsound
-      - run: npm run proof
+      - name: Let root read the checkout
+        run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - name: Install systemd-analyze, which checks the proxy's unit
+        run: apt-get update && apt-get install --yes --no-install-recommends systemd
+      - run: npm run ${{ matrix.script }}
