@@ -4,11 +4,14 @@
  * Run it in the project's root.
  */
 import { readFileSync } from 'node:fs'
+import { availableParallelism } from 'node:os'
 import { patched } from '../sim/mutants/mutated-tree.js'
 import { MUTANTS } from './index.js'
 import type { SourceMutant } from './mutant.js'
 import { MutatingVitest } from './mutating-vitest.js'
 
+/** Each job is a Vitest with its own test servers. */
+const JOBS = Math.min(availableParallelism(), 4)
 const VERDICTS = { failed: 'caught', passed: 'SURVIVED', late: 'TIME-OUT' }
 
 /** Resolves to the number of mutants that were caught. They all have their tests in `file`. */
@@ -34,6 +37,22 @@ async function playFile(vitest: MutatingVitest, file: string, mutants: readonly 
   return caught
 }
 
+/** Takes files from `queue` until it is empty. Resolves to the number of mutants that were caught. */
+async function playFiles(queue: string[], mutants: readonly SourceMutant[]): Promise<number> {
+  const vitest = await MutatingVitest.start()
+  let caught = 0
+  try {
+    while (queue.length > 0) {
+      const file = queue.shift()!
+      const own = mutants.filter(({ caughtBy }) => caughtBy[0] === file)
+      caught += await playFile(vitest, file, own)
+    }
+  } finally {
+    await vitest.close()
+  }
+  return caught
+}
+
 const names = process.argv.slice(2)
 const unknown = names.filter(name => !MUTANTS.some(mutant => mutant.name === name))
 if (unknown.length > 0) throw new Error(`there is no mutant ${unknown.join(', ')}`)
@@ -41,16 +60,9 @@ const chosen = MUTANTS.filter(({ name }) => names.length === 0 || names.includes
 // Throws before any server starts if a patch no longer applies.
 for (const mutant of chosen) patched(readFileSync(mutant.file, 'utf8'), mutant, mutant.name)
 
-const vitest = await MutatingVitest.start()
-let caught = 0
-try {
-  for (const file of new Set(chosen.map(({ caughtBy }) => caughtBy[0]))) {
-    const own = chosen.filter(({ caughtBy }) => caughtBy[0] === file)
-    caught += await playFile(vitest, file, own)
-  }
-} finally {
-  await vitest.close()
-}
+const files = [...new Set(chosen.map(({ caughtBy }) => caughtBy[0]))]
+const jobs = Array.from({ length: Math.min(JOBS, files.length) }, () => playFiles(files, chosen))
+const caught = (await Promise.all(jobs)).reduce((sum, each) => sum + each, 0)
 console.log(`${caught} of ${chosen.length} mutants were caught.`)
 // Vitest has set it for the tests that were meant to fail.
 process.exitCode = caught === chosen.length ? 0 : 1
