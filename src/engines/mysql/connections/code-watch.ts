@@ -27,7 +27,7 @@ const FRESH_MS = 1_000
 /** A list that is slow to read lasts longer, so that it takes at most a tenth of one connection's time. */
 const FRESH_PER_MS = 20
 /** How long after its internal query a list is awaited. A reset is quicker than a longer wait. */
-const AWAITED_MS = 250
+export const AWAITED_MS = 250
 /** The pause after a failed list grows to this multiple of the time that the list has taken. */
 export const MAX_PAUSE_FACTOR = 4
 const LOG_AFTER = 3
