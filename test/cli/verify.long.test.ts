@@ -2,19 +2,23 @@
 import { once } from 'node:events'
 import { text } from 'node:stream/consumers'
 import { isDeepStrictEqual } from 'node:util'
-import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, onTestFinished, test } from 'vitest'
 import { describeReport, verdictOf } from '../../src/cli/verify/describe-report.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { postgres } from '../../src/verify/engines/postgres.js'
 import { LagInjector } from '../../src/verify/lag-injector.js'
 import type { VerifyReport } from '../../src/verify/verify.js'
 import { until } from '../support/database.js'
+import { PATIENCE_MS } from '../support/patience.js'
 import { CompiledCli, type Finished } from './compiled-cli.js'
 
 /** Starting a cluster and running for some seconds, on a machine that has other things to do. */
-const LONG = { timeout: 180_000 }
+const LONG = { timeout: 8 * PATIENCE_MS }
 /** Much longer than any step here takes. It is no requirement on speed. */
-const HANGS_MS = 60_000
+const HANGS_MS = 4 * PATIENCE_MS
+
+/** The default load saturates a small machine. Only the embedded runs keep it. */
+const LIGHT = ['--sessions', '2', '--rate', '30']
 
 const PATHS = [
   'replica replica-1',
@@ -143,13 +147,14 @@ describe('on a cluster that was there before', () => {
   ]
 
   let cluster: Cluster
-  beforeAll(async () => {
+  // A test that fails may leave a run or a setting behind, so each has its own cluster.
+  beforeEach(async () => {
     // A replica that catches up after a pause would cancel this test's own queries to it.
     cluster = await startCluster({ replicas: 2, settings: { max_standby_streaming_delay: '-1' } })
+    onTestFinished(() => cluster.close())
     await delayOwn()
     expect(await states()).toEqual(AS_BEFORE)
   })
-  afterAll(() => cluster?.close())
 
   async function delayOwn(): Promise<void> {
     await cluster.query('replica-2', `alter system set recovery_min_apply_delay = '7ms'`)
@@ -181,7 +186,7 @@ describe('on a cluster that was there before', () => {
 
   test('uses the present lag, changes nothing, and names the paths that it skips', LONG, async () => {
     await cluster.lag('replica-1', 1_000)
-    const running = cli.run(['verify', ...urls(), '--duration', '4', '--json'])
+    const running = cli.run(['verify', ...urls(), ...LIGHT, '--duration', '4', '--json'])
     await until(async () => (await schemas()).length > 0, 'the run is under way', HANGS_MS)
     const delays = new Set<string>()
     const ended = running.then(() => true)
@@ -209,11 +214,12 @@ describe('on a cluster that was there before', () => {
     const running = cli.run([
       'verify',
       ...urls(),
+      ...LIGHT,
       '--inject',
       '--balanced',
       cluster.url('replica-1'),
       '--duration',
-      '16',
+      '12',
       '--json',
     ])
     await until(async () => (await state('replica-2')).delay === '500', 'a delay of its own', HANGS_MS)
@@ -251,7 +257,7 @@ describe('on a cluster that was there before', () => {
   })
 
   test('Ctrl-C drops the schema and puts everything back', LONG, async () => {
-    const child = cli.start(['verify', ...urls(), '--inject', '--duration', '600'])
+    const child = cli.start(['verify', ...urls(), ...LIGHT, '--inject', '--duration', '600'])
     const stderr = text(child.stderr!)
     await until(async () => (await schemas()).length === 1, 'the schema is there', HANGS_MS)
     expect(await schemas()).toEqual([expect.stringMatching(/^tidemark_verify_[0-9a-f]{16}$/)])
@@ -268,7 +274,7 @@ describe('on a cluster that was there before', () => {
   })
 
   test('a replica that dies ends the run; the other replicas are restored, and the rest is reported', LONG, async () => {
-    const child = cli.start(['verify', ...urls(), '--inject', '--duration', '600'])
+    const child = cli.start(['verify', ...urls(), ...LIGHT, '--inject', '--duration', '600'])
     const stderr = text(child.stderr!)
     await until(async () => (await state('replica-1')).delay === '500', 'a delay of its own', HANGS_MS)
     await cluster.kill('replica-2')
@@ -311,7 +317,7 @@ describe('on a cluster that was there before', () => {
     expect(blind.stderr).toMatch(/GRANT pg_read_all_settings TO "app"/)
     await cluster.query('primary', 'grant pg_monitor to app')
     await cluster.caughtUp()
-    const allowed = await cli.run(['verify', ...asApp, '--inject', '--duration', '4', '--json'])
+    const allowed = await cli.run(['verify', ...asApp, ...LIGHT, '--inject', '--duration', '4', '--json'])
     expect([allowed.code, allowed.stderr]).toEqual([0, ''])
     expect(json(allowed)).toMatchObject({ conclusive: true, violations: 0 })
   })
@@ -319,7 +325,7 @@ describe('on a cluster that was there before', () => {
   test('reports a schema that a killed run has left', LONG, async () => {
     await cluster.lag('replica-1', 1_000)
     await cluster.query('primary', 'create schema tidemark_verify_00000000deadbeef')
-    const { code, stdout, stderr } = await cli.run(['verify', ...urls(), '--duration', '3'])
+    const { code, stdout, stderr } = await cli.run(['verify', ...urls(), ...LIGHT, '--duration', '3'])
     expect(stdout).toMatch(/^path +reads .+\n\nThe guarantee holds: [^\n]*\n$/s)
     expect(stdout).not.toContain('\x1b')
     expect(stderr).toMatch(
@@ -347,7 +353,7 @@ test('without any lag the run proves nothing: exit code 2', LONG, async () => {
     HANGS_MS,
   )
   const args = ['--primary', cluster.url('primary'), '--replica', cluster.url('replica-1'), '--duration', '2']
-  const { code, stdout, stderr } = await cli.run(['verify', ...args, '--json'])
+  const { code, stdout, stderr } = await cli.run(['verify', ...args, ...LIGHT, '--json'])
   expect(stderr).toMatch(/^Inconclusive: none of \d+ reads without Tidemark missed a write/)
   expect(code).toBe(2)
   expect(JSON.parse(stdout)).toMatchObject({ conclusive: false, violations: 0, control: { violations: 0 } })

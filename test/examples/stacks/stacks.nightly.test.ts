@@ -4,6 +4,7 @@
  */
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
+import { whilePaused } from '../../support/replicas.js'
 import { Browser } from '../browser.js'
 import { INSTALL_TIMEOUT_MS, type InstalledExample, installExample } from '../install-example.js'
 import { answerOf, type Connect, overHttp, overSocketIo, overTrpc, overWs } from './clients.js'
@@ -74,7 +75,11 @@ describe.each(STACKS)('$name', stack => {
   })
 
   test('control: writes are missed', SLOW, async () => {
-    expect((await measure(stack, 'control')).missed).toBeGreaterThan(0)
+    // `deleteTogether` needs the replicas at first, and then pauses them itself.
+    const paused: Play = (...args) => whilePaused(cluster, () => stack.play(...args))
+    const play = stack.play === deleteTogether ? stack.play : paused
+
+    expect((await measure({ ...stack, play }, 'control')).missed).toBeGreaterThan(0)
   })
 })
 
@@ -191,11 +196,13 @@ async function deleteTogether([a, b]: Pair, authors: readonly Browser[]): Promis
   for (let round = 0; round < ROUNDS; round++) rounds.push(await addEach(a, authors))
   await cluster.caughtUp()
   const seen: boolean[] = []
-  for (const ids of rounds) {
-    await together(a, authors, 'DELETE', ids)
-    const isGone = async (author: Browser, n: number) => !(await (await overHttp(example, author, b.url)).has(ids[n]!))
-    seen.push(...(await Promise.all(authors.map(isGone))))
-  }
+  await whilePaused(cluster, async () => {
+    for (const ids of rounds) {
+      await together(a, authors, 'DELETE', ids)
+      const isGone = async (author: Browser, n: number) => !(await (await overHttp(example, author, b.url)).has(ids[n]!))
+      seen.push(...(await Promise.all(authors.map(isGone))))
+    }
+  })
   return seen
 }
 
