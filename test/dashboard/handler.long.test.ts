@@ -245,9 +245,9 @@ test('closed, it ends the streams, and keeps no timer', async () => {
 })
 
 test('behind what has read the body already', async () => {
-  const app = express()
-    .use(express.json())
-    .use('/ops/tidemark', toNodeListener(dashboard(db)))
+  const page = dashboard(db)
+  onTestFinished(() => page.close())
+  const app = express().use(express.json()).use('/ops/tidemark', toNodeListener(page))
   const server = app.listen(0, '127.0.0.1')
   await once(server, 'listening')
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/ops/tidemark/explain`

@@ -179,6 +179,7 @@ describeEachEngine('tidemark/typeorm', servers => {
   test('the TLS settings bind the primary and the replica', async () => {
     const source = create({ ssl: { rejectUnauthorized: true } })
     const db = await attach(source, servers.options())
+    onTestFinished(() => db.close())
 
     await expect(source.initialize()).rejects.toThrow(/SSL|secure|certificate/)
     expect(db.status().filter(({ usable }) => usable)).toEqual([])

@@ -1,5 +1,5 @@
 /** Commit wait and tokens through the proxy. The replica is paused, so a held answer can come only after it is resumed. */
-import { subscribe } from 'node:diagnostics_channel'
+import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { tidemark } from '../../src/engines/postgres/index.js'
 import { openProxy, type ProxyOptions, type RunningProxy } from '../../src/proxy/open-proxy.js'
@@ -23,7 +23,9 @@ let cluster: Cluster
 let stopFlushing: () => Promise<void>
 let ids = 0
 let holds = 0
-subscribe('tidemark:acknowledged', () => holds++)
+const countHold = () => holds++
+beforeAll(() => subscribe('tidemark:acknowledged', countHold))
+afterAll(() => void unsubscribe('tidemark:acknowledged', countHold))
 
 const start = (options: Partial<ProxyOptions>) =>
   openProxy({ nodes: cluster.urls, port: 0, pollTimeoutMs: 30_000, waitForCatalog: true, logger: { warn() {} }, ...options })

@@ -1,4 +1,4 @@
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import { answer, clusterAt, promote, SYSTEM, T1 } from '../../../test/core/fixtures.js'
 import type { Cluster } from '../cluster/cluster.js'
 import { OperatorLog } from '../events/operator-log.js'
@@ -27,6 +27,7 @@ function watch(cluster: Cluster, isRemoteRegion = false) {
   }
   const notices = new Notices(cluster, clock, new OperatorLog(undefined, logger), isRemoteRegion)
   notices.start()
+  onTestFinished(() => notices.close())
   let second = 0
   /** Each node answers once a second. */
   const pass = async (seconds: number, r1: Behaviour = inTime, p: Behaviour = inTime) => {
