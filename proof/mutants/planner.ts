@@ -2,14 +2,14 @@
 import { mutantsOf, type SourceMutant } from './mutant.js'
 
 const testIn = (file: string) => (test: string) => [`test/postgres/${file}.test.ts`, test] as const
-const inRequest = testIn('protocol/capture-in-request')
+const inRequest = testIn('protocol/capture-in-request.long')
 const rules = testIn('protocol/plan-rules.long')
-const harmless = (name: string) => testIn('statements/catalog')(`code that the catalog takes for harmless ${name}`)
+const harmless = (name: string) => testIn('statements/catalog.long')(`code that the catalog takes for harmless ${name}`)
 const LEAVES_NOTHING = harmless('leaves nothing to the next user on a replica')
 const plan = (test: string) => ['src/engines/postgres/send/plan.test.ts', test] as const
 const WITH_COMMIT = plan('behind a pooler, the position is queried in the request that commits')
 const BALANCED = plan('behind a balanced address, one read-only request checks the server before and after the read')
-const traced = testIn('protocol/tracers')
+const traced = testIn('protocol/tracers.long')
 const pooled = (name: string) => testIn('poolers/pooler-state.long')(`behind PgBouncer ${name}`)
 
 export const PLANNER_MUTANTS: readonly SourceMutant[] = [
@@ -42,7 +42,7 @@ export const PLANNER_MUTANTS: readonly SourceMutant[] = [
       'trigger-state-stays',
       '...RESETS.map(cleanUp), ',
       '',
-      testIn('protocol/reset-in-request')("after SET app.tenant = 'ann', the connection is as before"),
+      testIn('protocol/reset-in-request.long')("after SET app.tenant = 'ann', the connection is as before"),
     ],
     ['remote-apply-stays', "cleanUp('RESET synchronous_commit')", "cleanUp('SELECT')", rules('remote_apply ends with its write')],
     [

@@ -1,6 +1,6 @@
 /**
  * The order of lookups, checks and DDL, on virtual time.
- * `test/postgres/statements/catalog.test.ts` runs the queries on servers.
+ * `test/postgres/statements/catalog.long.test.ts` runs the queries on servers.
  */
 import { beforeAll, expect, test } from 'vitest'
 import { answer, newCluster } from '../../../../test/core/fixtures.js'
