@@ -100,7 +100,10 @@ describeRule("a replica's failure never reaches the application", options, serve
   })
 
   test("an application's error does not wait for a primary that is known to be silent", async () => {
-    const except: Exception = ({ mode }) => mode !== 'sessions' && 'its reads need the primary'
+    const except: Exception = ({ mode, path }) => {
+      if (path === 'proxy') return "each of its reads waits for the primary, which has the session's settings"
+      return mode !== 'sessions' && 'its fence needs the primary'
+    }
     await using table = await Table.open(servers, { except, options: { pollTimeoutMs: 8_000 } })
     const hasPrimary = ({ db }) => db.status().some(({ role, usable }) => role === 'primary' && usable)
 

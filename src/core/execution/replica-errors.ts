@@ -58,13 +58,9 @@ export class ReplicaErrors {
    * make sure that no rows were delivered.
    */
   retryFor(error: unknown, node: Node): PrimaryRetry | undefined {
-    return this.isUnexplained(error, node) && !this.#failover.isOutage ? new PrimaryRetry(node, error) : undefined
-  }
-
-  /** Whether only a retry on the primary could show whose error it is. */
-  isUnexplained(error: unknown, node: Node): boolean {
     const { engine } = this.#context
-    return node.role === 'replica' && engine.isRetryable?.(error) === true && engine.rerouteReasonOf(error, true) === undefined
+    const isRetried = node.role === 'replica' && engine.isRetryable?.(error) && engine.rerouteReasonOf(error, true) === undefined
+    return isRetried && !this.#failover.isOutage ? new PrimaryRetry(node, error) : undefined
   }
 
   /** Call it when the primary has run the read without an error. Only that proves that the error was the replica's. */

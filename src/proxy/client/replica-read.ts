@@ -223,7 +223,10 @@ export class ReplicaRead {
     const { node } = answer.connection
     const isLost = !answer.isWhole && answer.connection.isClosed
     this.#writes ||= answer.writes
-    this.#applyRetryRule(answer)
+    // A replica that lacks a migration is only behind.
+    const error = answer.failure?.cause
+    const retry = isCatalogError(error) ? undefined : this.client.context.database.executor.replicaErrors.retryFor(error, node)
+    if (retry !== undefined) answer.failure = this.#primaryRetry = retry
 
     if (isLost) answer.failure ??= new Reroute('unreachable', new ConnectionLostError(node))
     if (isLost && this.isCancelled) this.#accept(NOT_SERVED)
@@ -232,18 +235,6 @@ export class ReplicaRead {
       this.#failure = 'its portal may stay open'
       this.#fail(new Reroute('needs-primary', undefined, 'not-understood'))
     } else this.#accept({ result: answer, checked: this.#checked })
-  }
-
-  /** See `core/execution/replica-errors.ts`. Without a retry, the client gets the replica's answer with its error. */
-  #applyRetryRule(answer: ReplicaAnswer): void {
-    const { replicaErrors } = this.client.context.database.executor
-    const { node } = answer.connection
-    const error = answer.failure?.cause
-    // A replica that lacks a migration is only behind.
-    if (isCatalogError(error) || !replicaErrors.isUnexplained(error, node)) return
-
-    this.#primaryRetry = replicaErrors.retryFor(error, node)
-    answer.failure = this.#primaryRetry
   }
 
   #fail(error: unknown): void {
