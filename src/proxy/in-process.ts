@@ -17,7 +17,7 @@ export interface ProxyConfig extends Pick<DatabaseConfig, 'name' | 'commitWaitMs
    * The primary's URL. Without `sslmode` there is no TLS. `prefer` means `require`, `allow` means `verify-full`, and the other
    * modes are libpq's. `PGPASSWORD` is read, and `.pgpass` is not.
    */
-  readonly primary: string
+  readonly primary: string | undefined
   /** The replicas' URLs, as an array or a comma-separated string. Empty and `undefined` entries are ignored. Default none. */
   readonly replicas?: readonly (string | undefined)[] | string | undefined
   /** As `replicas`, for addresses that lead to several replicas each, such as a reader endpoint. Default none. */

@@ -32,7 +32,7 @@ export type AuthorityOption = string | readonly string[] | pg.ClientConfig | Aut
 /** The servers of one region: see {@link TidemarkConfig.regions}. */
 export interface RegionOptions {
   /** The region's primary, if you know it. */
-  readonly primary?: NodeAddress
+  readonly primary?: NodeAddress | undefined
   /** The servers that follow the region's primary. Default none. */
   readonly replicas?: NodeAddresses
   /** The addresses of servers whose roles you do not know. Tidemark detects which is the primary. */

@@ -53,7 +53,7 @@ export interface SqlConfig<NodeAddress> extends DatabaseConfig {
    * The primary's address, if you know it. It identifies the cluster, so servers of other clusters are not used. Tidemark
    * still detects each server's role, and follows failovers.
    */
-  readonly primary?: NodeAddress
+  readonly primary?: NodeAddress | undefined
   /** The replicas' addresses. Default none. */
   readonly replicas?: readonly (NodeAddress | undefined)[] | string | undefined
   /** The addresses of servers whose roles you do not know. Tidemark detects which is the primary. */
