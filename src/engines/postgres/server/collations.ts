@@ -5,7 +5,7 @@
  * Most upgrades change no order, so a replica with another version still serves reads, and the operator is warned.
  */
 
-/** The version of each collation, by its name. Collations without a version, such as `C`, are left out. */
+/** The version of each collation, by its name. Empty if it has none, like `C` and every locale of musl (Alpine). */
 export type CollationVersions = Readonly<Record<string, string>>
 
 /** The first PostgreSQL that reports the version of a database's default collation. */
@@ -33,14 +33,18 @@ export interface CollationRow {
 }
 
 export function versionsIn(rows: readonly CollationRow[]): CollationVersions {
-  return Object.fromEntries(rows.flatMap(({ name, version }) => (version ? [[name, version]] : [])))
+  // A name can occur twice: before PostgreSQL 15, `pg_depend` also lists `default`, which has no version there.
+  const versions = new Map<string, string>()
+  for (const { name, version } of rows) versions.set(name, version || versions.get(name) || '')
+  return Object.fromEntries(versions)
 }
 
-/** Describes the first collation that both servers have in different versions. `undefined`: there is none. */
+/** Describes the first collation whose version differs, or that has one on only one server. `undefined`: there is none. */
 export function collationDifference(replica: CollationVersions, primary: CollationVersions): string | undefined {
   const name = Object.keys(replica).find(each => Object.hasOwn(primary, each) && primary[each] !== replica[each])
   if (name === undefined) return undefined
 
   const collation = name === 'default' ? "the database's default collation" : `the collation "${name}"`
-  return `version ${replica[name]} of ${collation}, and the primary has ${primary[name]}`
+  const version = replica[name] ? `version ${replica[name]}` : 'no version'
+  return `${version} of ${collation}, and the primary has ${primary[name] || 'none'}`
 }
