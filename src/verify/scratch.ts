@@ -38,6 +38,18 @@ export class Scratch implements KeyValueSql {
     this.storeTable = this.#sql.storeTable
   }
 
+  /** Throws {@link VerifyError} if logical replication would publish the table. A failed check refuses nothing. */
+  async refuseIfPublished(): Promise<void> {
+    const primary = await this.#nodes.primary()
+    const publications = await this.#sql.publications?.((sql, values) => this.#nodes.query(primary, sql, values)).catch(() => {})
+    if (publications === undefined) return
+
+    throw new VerifyError(
+      `the run's table would join ${publications}, and a subscriber that lacks the table stops replicating. ` +
+        'Use another database on the same servers, or pass --allow-published if every consumer accepts unknown tables',
+    )
+  }
+
   /**
    * Creates the table, and waits until every node has it. Throws {@link VerifyError} after a time-out, or if the
    * database user may not create it.

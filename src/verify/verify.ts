@@ -35,6 +35,8 @@ export interface VerifyOptions {
   readonly rate: number
   /** The number of concurrent users on each path (a path is one way from an application to its data). */
   readonly sessions: number
+  /** Whether to create the run's table although a publication would include it. Default false. */
+  readonly allowPublished?: boolean
   readonly signal: AbortSignal
   readonly onProgress: (progress: Progress) => void
   /** Called with warnings, for example about a failed clean-up, or a schema that an earlier run left. */
@@ -62,6 +64,7 @@ export async function verify(target: Target, options: VerifyOptions): Promise<Ve
   const scratch = new Scratch(raw)
   const onSchema = async () => {
     for (const warning of await scratch.leftOvers()) onWarning(warning)
+    if (!options.allowPublished) await scratch.refuseIfPublished()
     await scratch.create(signal)
     const routers = await Routers.open(target, APPLICATION_NAME)
     return withCleanUp(

@@ -18,6 +18,8 @@ Run the SQL on the primary, in each database that the application uses. Standbys
 Run it as a superuser, or as an administrator who can create roles and schemas and grant pg_monitor.
 The SQL is a single statement, so it changes nothing if it fails. It is safe to run again.
 It also creates the table tidemark_store.mark, which keeps the guarantee while a token store fails.
+Schema tools such as drizzle-kit and MikroORM need a filter first. docs/operation/objects.md has the filters,
+everything that Tidemark creates, and the SQL that removes it.
 
 Options:
   --tables      Add a statement for the option 'latestByTable'. Requires a superuser.

@@ -42,6 +42,8 @@ Options:
       --balanced URL      One address in front of all replicas, such as a reader endpoint
       --inject            Inject replication lag (by pausing replay; PostgreSQL: also recovery_min_apply_delay), and
                           restore the replicas at the end. Without it, the run relies on their natural lag
+      --allow-published   Run although a publication FOR ALL TABLES would include the run's table. That stops
+                          a PostgreSQL subscriber, so use it only if every consumer accepts unknown tables
       --duration SECONDS  How long users write and read (default: ${DEFAULTS.durationS})
       --rate N            At most N writes per second, each followed by four reads (default: ${DEFAULTS.rate}; with --embedded ${DEFAULTS.embeddedRate})
       --sessions N        Concurrent users on each path (default: ${DEFAULTS.sessions})
@@ -59,6 +61,7 @@ const OPTIONS = {
   replica: { type: 'string', multiple: true },
   balanced: { type: 'string' },
   inject: { type: 'boolean' },
+  'allow-published': { type: 'boolean' },
   duration: { type: 'string' },
   rate: { type: 'string' },
   sessions: { type: 'string' },
@@ -79,6 +82,7 @@ export const verifyCommand: Command = {
       durationMs: wholeNumber('--duration', values.duration, DEFAULTS.durationS, 1, MAX_DURATION_S) * 1_000,
       rate: wholeNumber('--rate', values.rate, values.embedded ? DEFAULTS.embeddedRate : DEFAULTS.rate, 1, MAX_RATE),
       sessions: wholeNumber('--sessions', values.sessions, DEFAULTS.sessions, 1, MAX_SESSIONS),
+      allowPublished: values['allow-published'] === true,
       signal: terminal.signal,
       onProgress: progress => terminal.progress(describeProgress(progress)),
       onWarning: message => terminal.warn(`warning: ${message}`),

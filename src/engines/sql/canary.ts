@@ -11,6 +11,7 @@
 import { randomBytes } from 'node:crypto'
 import { hostname } from 'node:os'
 import { publish } from '../../core/events/events.js'
+import type { OperatorLog } from '../../core/events/operator-log.js'
 import type { Outcome } from '../../core/events/outcome.js'
 import type { Ladder } from '../../core/routing/ladder.js'
 import { primary } from '../../core/routing/primary.js'
@@ -33,7 +34,11 @@ export interface CanaryOptions {
   readonly timeoutMs?: number
   /** `name` or `schema.name`. Default `tidemark_canary`. */
   readonly table?: string
-  /** Whether to create the table if it is missing. Default true. */
+  /**
+   * Whether to create the table if it is missing. If a PostgreSQL publication would include it, the canary instead logs the SQL
+   * for the subscribers and the primary, and waits for the table. With `regions` it logs the SQL and creates the table.
+   * Default true.
+   */
   readonly create?: boolean
 }
 
@@ -73,11 +78,13 @@ export interface CanaryTable {
   isMissing(error: unknown): boolean
   /** For an error while the canary set up its table: returns a message that says how to repair it. */
   advice(error: unknown): string
+  /** If the table is missing and creating it could do harm: the reason and the remedy. `query` runs on the primary. */
+  dangerOfCreating?(query: (text: string, values: (string | null)[]) => Promise<unknown>): Promise<string | undefined>
 }
 
 export interface CanarySession {
   readonly lastOutcome: Outcome | undefined
-  query(text: string, values: (string | number)[], options: QueryOptions): Promise<unknown>
+  query(text: string, values: (string | number | null)[], options: QueryOptions): Promise<unknown>
   fork(): CanarySession
 }
 
@@ -97,7 +104,9 @@ export interface CanaryHost {
    * cannot be sent to one particular server there.
    */
   replicas(): readonly string[]
-  warn(message: string, cause?: unknown): void
+  /** Whether other regions take writes. They subscribe to each other, and the canary of each creates the table there. */
+  readonly hasRegions: boolean
+  readonly log: OperatorLog
 }
 
 const STOP_MS = 1_000
@@ -118,9 +127,8 @@ export class RunningCanary implements Canary {
   readonly #stopping = new AbortController()
   #written = 0
   #ready = false
-  #warned = false
-  /** For each kind of read: when the canary last warned that such a read missed a write. */
-  readonly #loggedAt = new Map<string, number>()
+  /** The last result of `dangerOfCreating`. */
+  #danger: string | undefined
   #timer: Timer | undefined
   #running: Promise<void> = Promise.resolve()
   #stopped: Promise<void> | undefined
@@ -221,10 +229,11 @@ export class RunningCanary implements Canary {
   }
 
   #warnOfViolation(path: string): void {
-    const now = this.#host.clock.now()
-    if (now - (this.#loggedAt.get(path) ?? Number.NEGATIVE_INFINITY) < VIOLATION_LOG_MS) return
-    this.#loggedAt.set(path, now)
-    this.#host.warn(`a canary did not read its own write by the path "${path}": authors may miss their writes there too`)
+    this.#host.log.every(
+      VIOLATION_LOG_MS,
+      { kind: 'canary-violation', subject: path },
+      `a canary did not read its own write by the path "${path}": authors may miss their writes there too`,
+    )
   }
 
   #failed(path: string, startedAt: number, error: unknown): void {
@@ -238,6 +247,8 @@ export class RunningCanary implements Canary {
   async #setUp(signal: AbortSignal): Promise<void> {
     if (this.#ready) return
     const session = this.#host.session()
+    await this.#refuseDangerousTable(session, signal)
+
     const prune = () => session.query(this.#table.prune, [], { signal })
     try {
       // A role that may use the table need not have the right to create it. Servers check that right even for a table
@@ -249,10 +260,25 @@ export class RunningCanary implements Canary {
       })
       this.#ready = true
     } catch (error) {
-      if (!this.#warned && !signal.aborted) this.#host.warn(this.#table.advice(error), error)
-      this.#warned = true
+      if (!signal.aborted) this.#host.log.once({ kind: 'canary-setup', subject: this.#id }, this.#table.advice(error), error)
       throw error
     }
+  }
+
+  /**
+   * A failed check blocks nothing, but it does not withdraw an earlier finding either. The check repeats in every round, so
+   * one of them would fail sooner or later.
+   */
+  async #refuseDangerousTable(session: CanarySession, signal: AbortSignal): Promise<void> {
+    const check = this.#table.dangerOfCreating?.((text, values) => session.query(text, values, { signal, on: 'primary' }))
+    this.#danger = await check?.catch(() => this.#danger)
+    if (this.#danger === undefined) return
+
+    const { log, hasRegions } = this.#host
+    const isRefused = !(hasRegions && this.#create)
+    const situation = isRefused ? 'the canary is waiting for you to create its table' : 'the canary is creating its table'
+    log.once({ kind: 'canary-published', subject: this.#id }, `${situation}: ${this.#danger}`)
+    if (isRefused) throw new Error(`${situation}; see the log`)
   }
 
   async #end(): Promise<void> {

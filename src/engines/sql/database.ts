@@ -308,7 +308,8 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
       session: () => this.session(undefined, { quiet: true }),
       replicas: () =>
         database.executor.context.useReplicas === false ? [] : database.cluster.nodes.filter(isSingleReplica).map(({ id }) => id),
-      warn: (message, cause) => database.warn(message, cause),
+      hasRegions: this.#dialect.hasRegions === true,
+      log: database.log,
     }
   }
 

@@ -3,6 +3,7 @@ import { loadDriver } from '../../engines/postgres/driver/driver.js'
 import { breaksConnection, isServerError } from '../../engines/postgres/driver/driver-errors.js'
 import { parseLsn, postgresTokenStore, type Tidemark, type TidemarkConfig, tidemark } from '../../engines/postgres/index.js'
 import { nodeSpecs } from '../../engines/postgres/node-specs.js'
+import { publicationsOfNewTable } from '../../engines/postgres/tables/publications.js'
 import { despiteConflicts } from '../despite-conflicts.js'
 import { postgresReplicaControl } from './postgres-replica.js'
 import type { PoolLimits, ScratchSql, ToolEngine } from './tool-engine.js'
@@ -58,6 +59,7 @@ function scratch(schema: string): ScratchSql {
       ON CONFLICT (key) DO UPDATE SET value = excluded.value, prev = old.value RETURNING value, prev`,
     read: `SELECT value, prev FROM ${table} WHERE key = $1`,
     create: `create schema ${schema}; create table ${table} (key text primary key, value text not null, prev text)`,
+    publications: async query => (await publicationsOfNewTable(table, query))?.description,
     whyNotCreated: error =>
       (error as { readonly code?: unknown }).code === INSUFFICIENT_PRIVILEGE
         ? 'the run needs its own schema, and this user lacks permission to create one. Run as the owner of the database: GRANT CREATE ON DATABASE … TO …;'

@@ -127,6 +127,8 @@ export interface ScratchSql extends KeyValueSql {
   /** What the run creates. */
   readonly kind: 'schema' | 'table'
   readonly create: string
+  /** Names the publications that would include the table, if there are any. `query` runs on the primary. */
+  publications?(query: PlainPool['query']): Promise<string | undefined>
   /** Why `create` has failed, and what to do. `undefined` if the error must speak for itself. */
   whyNotCreated(error: unknown): string | undefined
   /** Returns a row once `create` has been applied. */

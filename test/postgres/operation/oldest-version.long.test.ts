@@ -93,4 +93,13 @@ describe.skipIf(!existsSync(join(BIN, 'postgres')))('the oldest version of Postg
     await db.session().query('INSERT INTO others VALUES (1)')
     expect((await reader.pool.query('TABLE others')).rows).toEqual([{ id: 1 }])
   })
+
+  test('the canary finds a publication of all tables', async () => {
+    const log: string[] = []
+    await using own = await open({ logger: { warn: (line: string) => log.push(line) } })
+    await own.background.pool.query('CREATE PUBLICATION everything FOR ALL TABLES')
+    own.canary({ everyMs: 100 })
+    await until(() => log.some(line => line.includes('the publication "everything"')), 'the canary logs the publication')
+    await own.background.pool.query('DROP PUBLICATION everything')
+  })
 })

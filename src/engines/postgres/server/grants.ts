@@ -140,6 +140,7 @@ const MARK = `-- One row, by which a process tells the others that it cannot rea
 export function grantsFor(roles: readonly string[]): string {
   return `-- Run this on the primary, in every database that the application connects to. Replicas get it by replication.
 -- It takes a superuser, or an administrator who may create roles and schemas, and grant pg_monitor.
+-- Schema tools such as drizzle-kit and MikroORM need a filter first. For that, and to undo this, see docs/operation/objects.md.
 DO $grants$
 DECLARE
   callers pg_catalog.text[] := ARRAY[${roles.map(literal).join(', ')}];
