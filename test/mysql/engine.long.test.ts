@@ -3,6 +3,7 @@
 import mysql from 'mysql2/promise'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { Position } from '../../src/core/position/position.js'
+import type { TokenStore } from '../../src/core/session/token-store.js'
 import { mysqlTokenStore, Tidemark, type TidemarkConfig } from '../../src/engines/mysql/index.js'
 import { primary } from '../../src/index.js'
 import { collected } from '../../src/testing/engine-contract/events.js'
@@ -10,6 +11,7 @@ import { type Cluster, startMysqlCluster } from '../../src/testing/index.js'
 import { describeTokenStore } from '../stores/token-store-contract.js'
 import { portOf, SECRET, until, withPort } from '../support/database.js'
 import { describeEachFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
+import { REMOVAL } from '../support/objects-page.js'
 import { tcpProxy } from '../support/tcp-proxy.js'
 import { CONNECTION_SCHEMA, describeConnectionState } from './connection-state.js'
 import { nodeOf, open, PATIENCE_MS, runAll, scalar, untilServedBy } from './open-database.js'
@@ -399,6 +401,34 @@ describeEachFlavor('the engine', flavor => {
     await one.db.session(undefined, { user: 'ann' }).query('INSERT INTO t VALUES (?, 1)', [++ids])
     expect(await scalar(two.db.session(phone.token(), { user: 'ann' }), READ, [ids])).toBe(1)
     expect([...one.log, ...two.log]).toEqual([])
+  })
+
+  test("the canary and the store work with sql_safe_updates, and the manual's SQL removes their tables", async () => {
+    await runAll(cluster, 'primary', 'CREATE DATABASE careful', 'SET GLOBAL sql_safe_updates = ON')
+    onTestFinished(async () => void (await cluster.query('primary', 'SET GLOBAL sql_safe_updates = OFF')))
+    const admin = await connectTo('primary')
+    await admin.query('USE careful')
+    const rowsOf = async (sql: string) => (await admin.query(sql))[0]
+
+    let store!: TokenStore
+    const { db } = await alone({
+      primary: Object.assign(new URL(cluster.url('primary')), { pathname: 'careful' }).href,
+      store: query => (store = mysqlTokenStore({ maxUsers: 1 })(query)),
+      storeTimeoutMs: PATIENCE_MS,
+    })
+    db.canary({ everyMs: 100, timeoutMs: PATIENCE_MS })
+    await until(() => (db.stats().canary.primary?.reads ?? 0) > 0, 'the canary has run')
+
+    for (const user of ['ann', 'bob', 'cy']) {
+      await db.session(undefined, { user }).query('INSERT INTO app.t VALUES (?, 1)', [++ids])
+    }
+    await store.expire?.(Position.zero)
+    expect(await rowsOf('SELECT 1 FROM tidemark_positions HAVING COUNT(DISTINCT user_key) > 1')).toEqual([])
+    await expect.poll(() => rowsOf('SHOW TABLES')).toHaveLength(4)
+
+    await db.close()
+    await admin.query(REMOVAL.mysql)
+    expect(await rowsOf('SHOW TABLES')).toEqual([])
   })
 
   describe('the token store', () => {

@@ -10,7 +10,8 @@ export function canaryTable(table: string): CanaryTable {
     create,
     write: `REPLACE INTO ${name} (id, n, written_at) VALUES (?, ?, UTC_TIMESTAMP())`,
     read: `SELECT n FROM ${name} WHERE id = ?`,
-    prune: `DELETE FROM ${name} WHERE written_at < UTC_TIMESTAMP() - INTERVAL 1 DAY`,
+    // `sql_safe_updates` requires a key or a LIMIT.
+    prune: `DELETE FROM ${name} WHERE written_at < UTC_TIMESTAMP() - INTERVAL 1 DAY ORDER BY id LIMIT 100000`,
     remove: `DELETE FROM ${name} WHERE id = ?`,
     // The application's options decide whether a row is an object or a list.
     numberIn: result => Number(Object.values((result as [object[]])[0][0] ?? [0])[0]),
