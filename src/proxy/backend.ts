@@ -52,6 +52,7 @@ import { withDefaults } from '../core/support/options.js'
 import type { TokenlessGuarantee } from '../core/token/history.js'
 import { DEFAULTS, type TidemarkConfig } from '../engines/postgres/config.js'
 import { watchCollations } from '../engines/postgres/connections/watch-collations.js'
+import { watchPgpool } from '../engines/postgres/connections/watch-pgpool.js'
 import { nodeSpecs } from '../engines/postgres/node-specs.js'
 import { postgresEngine } from '../engines/postgres/postgres-engine.js'
 import { statusOf } from '../engines/postgres/server/status.js'
@@ -192,6 +193,7 @@ export async function openBackend(options: BackendOptions): Promise<Backend> {
     throw error
   })
   vacater = new DatabaseVacater(database, catalogs, driver)
+  watchPgpool(database.cluster, node => database.executor.context.nodes.get(node)?.own, database.log)
   watchCollations(
     database.cluster,
     node => database.executor.context.nodes.get(node)?.own,

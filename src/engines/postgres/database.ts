@@ -35,6 +35,7 @@ import type { NodeAddress, TidemarkConfig } from './config.js'
 import { NamedSettings } from './connections/named-settings.js'
 import type { PostgresNode } from './connections/postgres-node.js'
 import { watchCollations } from './connections/watch-collations.js'
+import { watchPgpool } from './connections/watch-pgpool.js'
 import { type Driver, loadDriver, type QueryInput, requireDriver } from './driver/driver.js'
 import { configOfRegion, joiningSpec, nodeSpecs } from './node-specs.js'
 import { Checkout } from './pool/checkout.js'
@@ -159,8 +160,11 @@ export class Tidemark extends SqlDatabase<Types> {
     )
   }
 
+  /** Without the parser, every statement counts as one that may write and leave state. */
   protected override async load(): Promise<void> {
-    await loadParser()
+    await loadParser().catch((error: Error) => {
+      this.core.log.once('no-parser', `the primary serves every statement, because ${error.message}`, error)
+    })
   }
 
   protected override async afterStart(): Promise<void> {
@@ -168,6 +172,7 @@ export class Tidemark extends SqlDatabase<Types> {
     const warn = (message: string) => core.warn(message)
     logDifferences(core.cluster, warn)
     watchCollations(core.cluster, node => core.executor.targetOf(node), warn)
+    watchPgpool(core.cluster, node => core.executor.targetOf(node), core.log)
     if (this.#others.length > 0) await checkRegions(core, this.#others.length + 1)
     // A region that cannot be reached now is taken in when it answers.
     for (const other of this.#others) other.#open()

@@ -3,6 +3,7 @@ import type { ShownEntry } from '../../../core/commit-wait/entry.js'
 import { describeError } from '../../../core/support/describe-error.js'
 import type { ConnectionFailure } from '../../sql/admin/connection-problem.js'
 import type { PostgresNodeSpec } from '../config.js'
+import { isBalancingPgpool } from '../connections/pgpool.js'
 import type { Driver } from '../driver/driver.js'
 import { type CollationRow, type CollationVersions, collationsQuery, versionsIn } from '../server/collations.js'
 import { entriesIn, SHOWN_ENTRIES } from '../server/entries.js'
@@ -34,6 +35,8 @@ export interface ServerFacts {
   readonly entries?: readonly ShownEntry[]
   /** Empty if the server does not report them. */
   readonly collations?: CollationVersions
+  /** Whether the address passes for the primary, but sends reads to standbys. */
+  readonly isBalancingPgpool?: boolean
 }
 
 /** Why the server gave no facts. */
@@ -150,6 +153,7 @@ async function queryFacts(client: pg.Client): Promise<ServerFacts> {
     entries: entriesIn(row.shown),
     collations: versionsIn((await client.query<CollationRow>(collationsQuery(versionNumber)).catch(() => ({ rows: [] }))).rows),
     region: await queryRegion(client, versionNumber, row.recovering),
+    isBalancingPgpool: !row.recovering && (await isBalancingPgpool(client).catch(() => false)),
   }
 }
 

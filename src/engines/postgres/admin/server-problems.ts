@@ -4,6 +4,7 @@ import { duration } from '../../../core/support/duration.js'
 import type { Advice, ExaminedServer, Problem, ServerStatus } from '../../sql/admin/admin.js'
 import { connectionProblem, type LoginAdvice } from '../../sql/admin/connection-problem.js'
 import { isPrimary, longLag, otherBounds, secondWriter, unusable } from '../../sql/admin/findings.js'
+import { BALANCING_PGPOOL } from '../connections/pgpool.js'
 import type { Inspection, InspectionFailure, ServerFacts } from './inspect.js'
 import { regionProblems } from './region-problems.js'
 import { tlsAdvice } from './tls-advice.js'
@@ -95,8 +96,8 @@ function tooOld(version: string): Problem {
   }
 }
 
-function primaryProblems({ settings, user, maySeeReceiver, mayReadHistory }: ServerFacts): Problem[] {
-  const problems: Problem[] = []
+function primaryProblems({ settings, user, maySeeReceiver, mayReadHistory, isBalancingPgpool }: ServerFacts): Problem[] {
+  const problems: Problem[] = isBalancingPgpool ? [{ severity: 'warning', ...BALANCING_PGPOOL }] : []
   if (settings.default_transaction_read_only === 'on') {
     problems.push({
       severity: 'warning',

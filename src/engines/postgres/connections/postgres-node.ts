@@ -327,6 +327,15 @@ export class PostgresNode implements EngineNode<Lease> {
     return this.#behindMonitor(() => work(monitorSession(this.#monitor.current, this.#clock)))
   }
 
+  /** @internal Lends the monitor's connection for quick queries, one after another. Rejects if the monitor has none. */
+  runBehindMonitor<R>(work: (client: pg.Client) => Promise<R>): Promise<R> {
+    return this.#behindMonitor(async () => {
+      const client = await this.monitorClient()
+      if (client === undefined) throw new Error('the monitor has no connection')
+      return work(client)
+    })
+  }
+
   /** One at a time, so that the monitor never waits behind more than one query. */
   #behindMonitor<T>(work: () => Promise<T>): Promise<T> {
     const done = this.#lastBehindMonitor.then(work)

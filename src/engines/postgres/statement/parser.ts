@@ -4,6 +4,7 @@
  *
  * A parse can cost more than the read itself, and grows with the text. So the results are cached by text and by shape.
  */
+import { describeError } from '../../../core/support/describe-error.js'
 import { ConfigurationError } from '../../../core/support/errors.js'
 import { loadModule, parseSync, SqlError, scanSync } from './libpg-query.js'
 import { withoutOptimizer } from './without-optimizer.js'
@@ -11,13 +12,22 @@ import { withoutOptimizer } from './without-optimizer.js'
 /** A node of the parse tree, or the fields of one. Keys that begin with a capital letter are node types. */
 export type Fields = Readonly<Record<string, unknown>>
 
-/** Loads the parser: about 2 MB of WebAssembly, in about 20 ms. Idempotent. Await it before the first text is parsed. */
+/**
+ * Loads the parser: about 2 MB of WebAssembly, in about 20 ms. Idempotent. Await it before the first text is parsed.
+ * Rejects with `ConfigurationError` if this process cannot run it.
+ */
 export async function loadParser(): Promise<void> {
-  await loadModule()
+  await loadModule().catch((cause: unknown) => {
+    throw new ConfigurationError(`the SQL parser could not be loaded (${describeError(cause)}). ${LOAD_ADVICE}`, { cause })
+  })
   // V8 compiles the parser at its first use, in about 30 ms. No request should wait for that.
   if (!loaded) withoutOptimizer(() => parse('SELECT 1'))
   loaded = true
 }
+
+/** Unless that flag is set, V8 reserves up to 10 GB of address space for each WebAssembly instance. */
+const LOAD_ADVICE =
+  'It needs WebAssembly, so do not use --jitless. If the address space is limited (ulimit -v), lift the limit or start Node with --disable-wasm-trap-handler'
 
 let loaded = false
 
