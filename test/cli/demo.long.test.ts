@@ -16,13 +16,14 @@ import { PRESET_NAMES } from '../../src/cli/demo/presets.js'
 import { POLICY_NAMES, type PolicyName, type Score, Scoreboard } from '../../src/cli/demo/scoreboard.js'
 import { allProcesses, commandLine } from '../../src/testing/process-info.js'
 import { until } from '../support/database.js'
+import { PATIENCE_MS } from '../support/patience.js'
 import { CompiledCli } from './compiled-cli.js'
 import { openDemo } from './open-demo.js'
 
 /** More than it takes to read back, and little enough to wait for. */
 const LAG_MS = 1_500
 /** Far longer than any of it takes. */
-const POLL = { timeout: 15_000 }
+const POLL = { timeout: PATIENCE_MS }
 /** Each of four policies may take nine seconds on a busy machine, and servers have to start and stop. */
 const ONCE_TIMEOUT_MS = 90_000
 const NO_SIGNAL = new AbortController().signal

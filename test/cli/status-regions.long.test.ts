@@ -144,7 +144,7 @@ test('a duplicate key that stops a subscription is reported, with the number of 
   await sql('eu', 'DELETE FROM photos')
   await sql('us', 'DELETE FROM photos')
   await expect.poll(() => found(...urls('eu'), ...urls('us'))).toEqual([])
-}, 90_000)
+})
 
 test('a standby that stops the replication to other regions is reported', async () => {
   await regions.cluster('us').stop('replica-1')

@@ -4,15 +4,20 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { expect, test } from 'vitest'
+import { BEYOND_PATIENCE_MS } from '../support/patience.js'
 import { PROJECT } from './compiled-blocks.js'
 import { readDocument } from './document.js'
 
 const FOLDER = join(PROJECT, 'docs', 'reference')
 
-test('the reference is up to date, and every option has a description and a default', async () => {
-  // Rejects unless the script ends with code 0; the error has what is missing.
-  await promisify(execFile)(process.execPath, [join(PROJECT, 'scripts', 'reference.mjs'), '--check'])
-}, 120_000)
+test(
+  'the reference is up to date, and every option has a description and a default',
+  async () => {
+    // Rejects unless the script ends with code 0; the error has what is missing.
+    await promisify(execFile)(process.execPath, [join(PROJECT, 'scripts', 'reference.mjs'), '--check'])
+  },
+  BEYOND_PATIENCE_MS,
+)
 
 test.each([
   ['a default that begins on a new line', 'http.md', '| `name` | `tidemark` |'],

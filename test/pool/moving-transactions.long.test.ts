@@ -150,7 +150,7 @@ describe('it moves', () => {
     await cluster.freeze('replica-1')
     expect(await notes().finally(() => cluster.thaw('replica-1'))).toEqual(ON_PRIMARY)
     expect(session.lastOutcome).toMatchObject({ node: 'primary', reason: 'replica-failed' })
-  }, 60_000)
+  })
 })
 
 describe('it stays', () => {
@@ -176,7 +176,7 @@ describe('it stays', () => {
     for (const other of others) other.release()
     expect(failure).toBeInstanceOf(Error)
     expect(await notes()).toEqual(ON_REPLICA)
-  }, 60_000)
+  })
 
   test('ended, once the application has heard that its connection broke', async () => {
     const { client, notes } = await begun(undefined, 'begin isolation level repeatable read read only')

@@ -7,6 +7,7 @@ import { tokenExchange } from '../../src/http/index.js'
 import { COMMITTED, replica } from '../../src/index.js'
 import type { Cluster } from '../../src/testing/index.js'
 import { openWaiting } from '../support/database.js'
+import { slowClock } from '../support/slow-clock.js'
 import { withClient } from './setup.js'
 import { openFor, startTenants } from './tenants.js'
 
@@ -277,8 +278,12 @@ describe('deferBegin', () => {
   })
 
   test('is aborted by a write that could not move', async () => {
+    // The catalog must stay fresh. A write that waits for it would be aborted before its move.
+    const db = await openFor(cluster, { deferBegin: true, clock: slowClock })
+    await db.pool.query(WRITE)
+    await cluster.caughtUp()
     const stop = new AbortController()
-    const work = deferring.session().transaction(
+    const work = db.session(undefined, { ladder: [replica()] }).transaction(
       async transaction => {
         stop.abort(new Error('gone'))
         await expect(transaction.query(WRITE)).rejects.toThrow('gone')

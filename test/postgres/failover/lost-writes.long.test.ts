@@ -146,7 +146,7 @@ describe('after two promotions in a row', () => {
     await known(db, 'replica-2')
     system = writeOf(first).lineage.split('/')[0]!
     expect([timelineOf(first), timelineOf(second)]).toEqual([['1'], ['2']])
-  }, 60_000)
+  })
   afterAll(close)
 
   const routers: Record<string, () => Promise<Tidemark>> = {

@@ -43,7 +43,7 @@ beforeAll(async () => {
   author = early.session()
   await author.query(SAVE, ['later'])
   expect(author.history.writes.entries.map(({ lineage }) => lineage.split('/')[1])).toEqual(['2'])
-}, 60_000)
+})
 afterEach(async () => {
   for (const node of cluster.nodes) await cluster.heal(node)
 })

@@ -279,4 +279,4 @@ test('after a failover and a restart no loss is reported for writes that survive
   expect(await countReports('bare', { monitor: { user: 'watcher', password: 'secret' } })).toBe(0)
   // Control: this role may see where servers are, and not what a failover has kept.
   expect(await countReports('monitored')).toBe(USERS)
-}, 60_000)
+})

@@ -37,7 +37,7 @@ beforeAll(async () => {
       logger: { warn: message => warnings.push(message) },
     })
   }
-}, 60_000)
+})
 
 afterAll(async () => {
   await Promise.all(Object.values(databases).map(db => db.close()))

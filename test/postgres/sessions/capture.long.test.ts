@@ -6,7 +6,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { type PostgresSession, parseLsn, type Tidemark } from '../../../src/engines/postgres/index.js'
 import { replica, wait } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { DEFAULT_POLL_TIMEOUT, openWaiting, portOf, until, withPort } from '../../support/database.js'
+import { openWaiting, portOf, until, withPort } from '../../support/database.js'
 import { tcpProxy } from '../../support/tcp-proxy.js'
 
 let cluster: Cluster
@@ -135,15 +135,15 @@ describe('on a system that falls idle, a fence opens', () => {
 })
 
 describe('when the answer is lost', () => {
-  const ways: Record<string, (session: PostgresSession, author: string, lose: () => void) => Promise<unknown>> = {
+  const ways: Record<string, (session: PostgresSession, author: string, lose: (request: string) => void) => Promise<unknown>> = {
     'of an autocommit write': (session, author, lose) => {
-      lose()
+      lose(author)
       return session.query('INSERT INTO notes (author) VALUES ($1)', [author])
     },
     'of COMMIT': (session, author, lose) =>
       session.transaction(async tx => {
         await tx.query('INSERT INTO notes (author) VALUES ($1)', [author])
-        lose()
+        lose('COMMIT')
       }),
   }
   for (const [name, write] of Object.entries(ways)) {
@@ -151,7 +151,6 @@ describe('when the answer is lost', () => {
       const author = `lost answer ${name}`
       const proxy = await tcpProxy(portOf(cluster.url('primary')))
       const through = await openWaiting(cluster, {
-        ...DEFAULT_POLL_TIMEOUT,
         nodes: [
           { name: 'primary', url: withPort(cluster.url('primary'), proxy.port) },
           { name: REPLICA, url: cluster.url(REPLICA) },
@@ -162,13 +161,17 @@ describe('when the answer is lost', () => {
         // A connection is there, and the answer to what is sent on it can be lost.
         await through.pool.query('SELECT 1')
         const session = through.session()
-        const failed = expect(write(session, author, () => (proxy.deaf = true))).rejects.toThrow()
+        // A lookup in the catalog may precede the request, and needs its response.
+        const lose = (request: string) => {
+          proxy.onRequest = (chunk, upstream) => chunk.includes(request) && upstream.pause()
+        }
+        const failed = expect(write(session, author, lose)).rejects.toThrow()
         const committed = async () =>
           (await cluster.query('primary', 'SELECT 1 FROM notes WHERE author = $1', [author])).length > 0
         await until(committed, 'the server has committed')
+        proxy.onRequest = undefined
         proxy.cut()
         await failed
-        proxy.deaf = false
         expect(session.history.uncertain).toBe(true)
         await until(() => through.status()[0]!.usable, 'the primary is used again')
         const { rows } = await session.query('SELECT author FROM notes WHERE author = $1', [author])
