@@ -159,7 +159,7 @@ class Jam {
       this.#pending.push(reading.catch(() => {}))
       return node
     }
-    await expect.poll(attempt, { timeout: 20_000, interval: 1_000 }).toBe(REPLICA)
+    await expect.poll(attempt, { interval: 1_000 }).toBe(REPLICA)
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
