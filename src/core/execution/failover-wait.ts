@@ -7,7 +7,8 @@
  *
  * **A late poll proves nothing.** The primary may be frozen, and a write that is sent there would end in doubt. Or it is healthy
  * behind a busy pooler, and a write that waits for a timely poll would starve. So the first held request sends a position
- * query in its place, on the application's pool and without the poll's deadline. An answer releases all of them.
+ * query in its place, on the application's pool and without the poll's deadline. An answer releases all of them. Like the
+ * answer to any statement, it counts only for a short time, because an overloaded server often freezes next.
  *
  * A waiting request holds no connection and no slot. `failover-retry.ts` decides which requests may wait.
  */
@@ -19,10 +20,12 @@ import type { ExecutionContext } from './execution-context.js'
 
 /** Further requests fail at once. */
 export const MAX_FAILOVER_WAITERS = 5_000
+/** For how many poll timeouts an answer of the primary outweighs its late polls. */
+const TRUSTED_POLLS = 2
 
 type Context = Pick<
   ExecutionContext<Lease, EngineNode>,
-  'clock' | 'cluster' | 'engine' | 'failoverWaitMs' | 'monitor' | 'watched'
+  'clock' | 'cluster' | 'engine' | 'failoverWaitMs' | 'monitor' | 'pollTimeoutMs' | 'watched'
 >
 
 /** A read-only MySQL primary serves reads, but no writes. */
@@ -54,8 +57,8 @@ export class FailoverWait {
   readonly #isAnswering: PrimaryCheck
   /** Ends the query of {@link checkLatePrimary}, while that runs. */
   #lateCheck: AbortController | undefined
-  /** The primary has answered that query, and all polls since have been late. */
-  #isOnlySlow = false
+  /** When the primary last answered although its polls were late. */
+  #answeredAt = Number.NEGATIVE_INFINITY
 
   constructor(context: Context, isAnswering: PrimaryCheck) {
     this.#isAnswering = isAnswering
@@ -110,7 +113,7 @@ export class FailoverWait {
 
   /** Call this when a held request has begun to wait. Ends all waits if the primary turns out to be only slow. */
   async checkLatePrimary(): Promise<void> {
-    if (this.size === 0 || this.#lateCheck !== undefined || !this.#isPollLate) return
+    if (this.size === 0 || this.#lateCheck !== undefined || !this.isPollLate) return
 
     const check = new AbortController()
     this.#lateCheck = check
@@ -118,8 +121,15 @@ export class FailoverWait {
     if (check.signal.aborted) return
 
     this.#lateCheck = undefined
-    this.#isOnlySlow = hasAnswered && this.#isPollLate
-    if (this.#isOnlySlow) for (const waiter of this.#waiters) waiter.end('resumed')
+    if (hasAnswered) this.noteAnswer()
+  }
+
+  /** Call this when the primary has run a statement on one of the application's connections. */
+  noteAnswer(): void {
+    if (!this.isPollLate) return
+
+    this.#answeredAt = this.context.clock.now()
+    for (const waiter of this.#waiters) waiter.end('resumed')
   }
 
   /** Resolves to whether a primary has come within `timeoutMs`. `false` also after {@link close}, or when `signal` aborts. */
@@ -162,9 +172,14 @@ export class FailoverWait {
   }
 
   /** Whether the primary counts as down although no connection to it was refused or has broken. */
-  get #isPollLate(): boolean {
+  get isPollLate(): boolean {
     const { cluster, engine } = this.context
     return this.#isPrimaryDown && engine.rerouteReasonOf(cluster.primary?.problem?.cause, false) !== 'unreachable'
+  }
+
+  get #isOnlySlow(): boolean {
+    const { clock, pollTimeoutMs } = this.context
+    return clock.now() - this.#answeredAt < TRUSTED_POLLS * pollTimeoutMs
   }
 
   #abortLateCheck(): void {
@@ -174,7 +189,7 @@ export class FailoverWait {
 
   #onChange(node: Node): void {
     const { cluster, engine } = this.context
-    this.#isOnlySlow &&= this.#isPollLate
+    if (!this.isPollLate) this.#answeredAt = Number.NEGATIVE_INFINITY
     if (cluster.isIncomplete) return
     if (this.limitMs > 0) this.#notePrimary()
     if (this.size === 0) return

@@ -109,7 +109,8 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
 
     try {
       const leased = await this.acquire(signal, session, caller, retry.spentMs)
-      if (isHeld) return leased
+      // Late polls hold a request only once. Otherwise it could lose its turn in a full pool again and again.
+      if (isHeld || (retry.hasTimeLeft && this.failover.isPollLate)) return leased
 
       // The primary may have stopped or become read-only meanwhile. A transaction that began there would fail at its first write.
       const confirming = need === 'read' || retry.hasAwaitedPoll ? undefined : this.failover.confirming

@@ -105,7 +105,10 @@ export class ReadFailures<L extends Lease, N extends EngineNode<L>> {
 
   /** Call it when `node` has served the read. */
   served(node: Node): void {
-    if (this.#primaryRetry !== undefined && node.role === 'primary') this.#parts.replicaErrors.logSuccess(this.#primaryRetry)
+    if (this.#primaryRetry === undefined || node.role !== 'primary') return
+
+    this.#parts.replicaErrors.logSuccess(this.#primaryRetry)
+    this.#parts.failover.noteAnswer()
   }
 
   /**

@@ -5,6 +5,7 @@ import type { EngineNode, Lease } from '../execution/engine.js'
 import type { ExecutionContext } from '../execution/execution-context.js'
 import type { FailedSetups } from '../execution/failed-setups.js'
 import type { FailoverRetry } from '../execution/failover-retry.js'
+import type { FailoverWait } from '../execution/failover-wait.js'
 import type { Fences } from '../execution/fences.js'
 import type { InFlight } from '../execution/in-flight.js'
 import type { LostExecutions } from '../execution/lost-executions.js'
@@ -28,6 +29,7 @@ export interface ReadingParts<L extends Lease, N extends EngineNode<L>> {
   readonly inFlight: InFlight<L>
   readonly replicaErrors: ReplicaErrors
   readonly failedSetups: FailedSetups
+  readonly failover: FailoverWait
 }
 
 export interface WantedRead {

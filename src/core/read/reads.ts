@@ -3,7 +3,6 @@
 import type { EngineNode, Lease } from '../execution/engine.js'
 import { needsOf } from '../execution/execution-context.js'
 import { FailoverRetry } from '../execution/failover-retry.js'
-import type { FailoverWait } from '../execution/failover-wait.js'
 import type { Node } from '../node/node.js'
 import type { Fence } from '../routing/fence.js'
 import type { CacheEntry } from '../routing/ladder.js'
@@ -38,7 +37,6 @@ export interface Read<L extends Lease, R> extends WantedRead {
 }
 
 export interface ReadsParts<L extends Lease, N extends EngineNode<L>> extends ReadingParts<L, N> {
-  readonly failover: FailoverWait
   /** Runs `work` when a request may start. A new primary may still lack the session's writes from other regions. */
   whenReady<T>(session: Session | undefined, signal: AbortSignal | undefined, work: () => Promise<T>): Promise<T>
 }

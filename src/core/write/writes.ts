@@ -375,7 +375,11 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
 
     if (error !== undefined) {
       noteError(error, node, false, this.#context)
-    } else if (needs !== undefined) {
+      return
+    }
+
+    this.#primary.failover.noteAnswer()
+    if (needs !== undefined) {
       const { fallback, reason, reroutes } = options
       const read = { session, node, fence, doubts, fallback, reason, reroutes, needs }
       const outcome = noteRead(read, captured, this.#context.cluster)

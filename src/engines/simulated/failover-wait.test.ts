@@ -215,8 +215,8 @@ test.each(['stays away', 'has no free connection'])('the connection timeout hold
 
 describe('after a late poll', () => {
   /** The simulated engine reports a late poll as a lost connection. The real ones have an error of their own. */
-  async function withLatePolls() {
-    const world = await opened()
+  async function withLatePolls(options?: Partial<SimulatedDatabaseConfig>) {
+    const world = await opened(options)
     const { db, during, pass, write } = world
     await during(() => write('warm'))
     const primary = db.core.cluster.node('a')
@@ -239,13 +239,33 @@ describe('after a late poll', () => {
 
   test('a write is not sent to a frozen primary, and runs on its successor', async () => {
     const { cluster, during, pass, write } = await withLatePolls()
+    await during(() => write('while it is only slow'))
     cluster.freeze('a')
+    await pass(2_500)
     const held = write()
     await pass(2_000)
 
     cluster.promote('b')
 
     expect((await during(() => held)).error).toBeUndefined()
+  })
+
+  test("a replica's error is retried for as long as the primary answers other statements", async () => {
+    const { db, during, pass, write } = await withLatePolls({ failoverWaitMs: undefined })
+    const { executor } = db.core
+    executor.context.engine.isRetryable = () => true
+    const failsOnReplicas = async (lease, { role }) => {
+      lease.release()
+      if (role === 'replica') throw new Error('damaged page')
+      return { result: 'served' }
+    }
+    const read = () => during(() => executor.read(db.session(), {}, failsOnReplicas))
+
+    await during(write)
+    expect(await read()).toBe('served')
+
+    await pass(2_500)
+    await expect(read()).rejects.toThrow('damaged page')
   })
 
   test('the query for a frozen primary ends with the last waiter', async () => {
