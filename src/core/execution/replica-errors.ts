@@ -17,7 +17,6 @@ import { usesPrimary } from '../routing/primary.js'
 import { Reroute } from '../routing/reroute.js'
 import { describeError } from '../support/describe-error.js'
 import type { Engine } from './engine.js'
-import type { FailoverWait } from './failover-wait.js'
 
 /** Each replica gets one line per error code in this time. */
 const LOG_EVERY_MS = 60_000
@@ -46,9 +45,9 @@ export class PrimaryRetry extends Reroute {
 
 export class ReplicaErrors {
   readonly #context: ReplicaErrorsContext
-  readonly #failover: FailoverWait
+  readonly #failover: { readonly isOutage: boolean }
 
-  constructor(context: ReplicaErrorsContext, failover: FailoverWait) {
+  constructor(context: ReplicaErrorsContext, failover: { readonly isOutage: boolean }) {
     this.#context = context
     this.#failover = failover
   }
