@@ -1,6 +1,7 @@
-// Writes the tables of bench/README.md and the README, and draws their pictures, from the results in docs/data.
-// `node bench/page.mjs`. It prints the tables, too. To measure the results again first:
+// Writes the figures and charts of bench/README.md, docs/performance.md and the README, from the results in docs/data.
+// `npm run build:bench && node bench/page.mjs`. It prints the tables, too. To measure the results again first:
 //
+//   npm run --silent bench -- unleash --json > docs/data/unleash.json
 //   npm run --silent bench -- relief --rate 120 --json > docs/data/relief.json
 //   npm run --silent bench -- primary --json > docs/data/primary.json
 //   npm run --silent bench -- outage --json > docs/data/outage.json
@@ -13,13 +14,16 @@
 //   npm run --silent bench -- clients --json > docs/data/clients.json
 import { readFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
+import { image as unleashImage, picture as unleashPicture } from '../.tmp/bench/unleash/picture.js'
+import { costs as unleashCosts, tables as unleashTables } from '../.tmp/bench/unleash/tables.js'
 import { tables as latestTables } from './latest/tables.mjs'
+import { percent } from './markdown.mjs'
 import { picture as outagePicture } from './outage/picture.mjs'
 import { tables as outageTables } from './outage/tables.mjs'
 import { entries, fleet, overhead, primary, where, withBlock } from './page/blocks.mjs'
 import { clientsTable, proxyTables } from './proxy/tables.mjs'
 import { picture as reliefPicture } from './relief/picture.mjs'
-import { headline, tables as reliefTables } from './relief/tables.mjs'
+import { tables as reliefTables } from './relief/tables.mjs'
 
 process.chdir(fileURLToPath(new URL('../docs', import.meta.url)))
 
@@ -27,6 +31,7 @@ const OUTAGE_IMAGE = '![The time of a write in each second, while a replica dies
 
 /** Each name is that of a file in docs/data, and of a block in bench/README.md. */
 const TABLES = {
+  unleash: unleashTables,
   relief: result => reliefTables(withLag(result)),
   primary,
   outage: result => `${OUTAGE_IMAGE}\n\n${outageTables(result)}`,
@@ -44,24 +49,38 @@ const resultOf = name => JSON.parse(readFileSync(`data/${name}.json`, 'utf8'))
 /** The results without lag are only in the data file. */
 const withLag = result => ({ ...result, rows: result.rows.filter(({ lagMs }) => lagMs > 0) })
 
-/** The README's sentence: the range of the overhead's whole requests, and that of its other rows. */
+/** The range of the overhead's whole requests, and that of its other rows. A row whose control is off does not count. */
 function cost({ ratios }) {
   const { request, requestWaiting, sequelize, ...statements } = ratios
   const span = rows => {
-    const all = rows.flatMap(Object.values).map(({ cpu }) => cpu.ratio)
+    const valid = rows.flatMap(Object.values).filter(({ control }) => !control.isOff)
+    const all = valid.map(({ cpu }) => cpu.ratio)
     return `${Math.min(...all).toFixed(1)} to ${Math.max(...all).toFixed(1)} times`
   }
 
-  const ofRequests = `[${span([request, requestWaiting, sequelize])} the CPU](docs/performance.md#overhead)`
   return [
-    `In Node, a whole request takes ${ofRequests} that it takes with a plain \`pg\` pool.`,
+    `In Node, a simple request takes ${span([request, requestWaiting, sequelize])} the CPU that it takes with a plain \`pg\` pool.`,
     `A bare statement or transaction takes ${span(Object.values(statements))} as much.`,
   ].join('\n')
 }
 
-function headlineWithMethod(result) {
-  const method = `CPU is the median and range of ${result.rounds} rounds of ${result.slotMs / 1_000} seconds`
-  return `${headline(result)}\n\n${method} ([all results](docs/data/relief.json)).`
+function polling({ rows }) {
+  const ofCore = name => percent(rows.find(row => row.engine === 'PostgreSQL' && row.guarantee === name).cpuMs / 1_000, 1)
+  return [
+    `On PostgreSQL, [each process costs the primary](../bench/README.md#polling-overhead) about ${ofCore('read-your-writes')} of a core`,
+    `with sessions, and ${ofCore('commit-wait')} with commit wait.`,
+  ].join('\n')
+}
+
+/** The chart and its costs. `docs` is the path from the page to that folder. */
+function headline(result, docs) {
+  return [
+    unleashImage(result, `${docs}pictures/unleash.svg`),
+    "The price is latency, and CPU in the application. The last row includes the proxy's CPU.\n" +
+      'The latencies are rough, because the application and both servers share one small machine.',
+    unleashCosts(result),
+    where(result, `${docs}data/unleash.json`),
+  ].join('\n\n')
 }
 
 function fill(page, name, text) {
@@ -71,9 +90,12 @@ function fill(page, name, text) {
 
 for (const [name, format] of Object.entries(TABLES)) {
   const result = resultOf(name)
-  fill('../bench/README.md', name, `${format(result)}\n\n${where(result, `${name}.json`)}`)
+  fill('../bench/README.md', name, `${format(result)}\n\n${where(result, `../docs/data/${name}.json`)}`)
 }
-fill('../README.md', 'relief', headlineWithMethod(withLag(resultOf('relief'))))
-fill('../README.md', 'cost', cost(resultOf('overhead')))
+fill('../README.md', 'unleash', headline(resultOf('unleash'), 'docs/'))
+fill('performance.md', 'unleash', headline(resultOf('unleash'), ''))
+fill('performance.md', 'cost', cost(resultOf('overhead')))
+fill('performance.md', 'polling', polling(resultOf('fleet')))
+writeFileSync('pictures/unleash.svg', unleashPicture(resultOf('unleash')))
 writeFileSync('pictures/relief.svg', reliefPicture(withLag(resultOf('relief'))))
 writeFileSync('pictures/outage.svg', outagePicture(resultOf('outage')))

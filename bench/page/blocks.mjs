@@ -1,10 +1,10 @@
 // The measured parts of bench/README.md and of the README, as Markdown.
 import { count, milliseconds, percent, ratio, table, withRange } from '../markdown.mjs'
 
-/** The line under a table. */
+/** The line under a table. `file` is the path from the page to the results. */
 export function where({ machine: { cpu, cores, node, postgres, mysql } }, file) {
   const server = mysql === undefined ? `PostgreSQL ${postgres}` : `MySQL ${mysql}`
-  return `${cpu}, ${cores} cores, Node ${node.replace(/^v|\..*/g, '')}, ${server}. [All results](../docs/data/${file}).`
+  return `${cpu}, ${cores} cores, Node ${node.replace(/^v|\..*/g, '')}, ${server}. [All results](${file}).`
 }
 
 const PATHS = {
