@@ -127,7 +127,7 @@ const engine = oneOf('--engine', values.engine, ['postgres', 'mysql'])
 const { quick, only, baseline, keep, 'dry-run': dryRun } = values
 if (baseline !== undefined && !existsSync(baseline))
   refuse(`--baseline is a tarball from 'npm pack', but '${baseline}' does not exist`)
-if (dryRun && (baseline ?? rounds) !== undefined) refuse('--dry-run takes neither --baseline nor --rounds')
+if (dryRun && (baseline ?? rounds ?? rate) !== undefined) refuse('--dry-run takes no --baseline, --rounds or --rate')
 const { run } = await BENCHMARKS[name]()
 const progress = text => process.stderr.isTTY && process.stderr.write(`\r\x1b[K${text}`)
 const { result, table } = await run({ quick, engine, rounds, rate, only, baseline, keep, dryRun, progress })

@@ -12,10 +12,11 @@ export interface Prediction {
 }
 
 export async function checkDryRun(stage: Stage, options: DeploymentOptions): Promise<Prediction> {
-  // A dry run counts from its process's start, so neither run has a separate warmup.
+  // A dry run counts from its process's start, so neither run has a separate warmup. A fixed rate could overload
+  // a process that has just started, so the clients wait for their responses.
   const serve = (isDryRun: boolean) =>
     withFreshStart(stage, { ...options, isDryRun }, async (deployment, mix) => {
-      const { errors } = await new Load(mix, stage.sizes.warmUp, 1).atRate(stage.rate)
+      const { errors } = await new Load(mix, stage.sizes.warmUp, 1).flatOut()
       if (errors.length > 0) throw new Error(`${options.mode}: ${errors.length} requests failed, such as ${errors[0]}`)
       return { reads: await deployment.reads(), log: await deployment.close() }
     })
