@@ -66,7 +66,9 @@ export const APPLICATIONS = {
   async proxy({ servers, login, options }: Setup): Promise<Application> {
     const { cluster, kind } = servers
     const proxy = await openProxy({ nodes: cluster.urls.map(url => withLogin(url, login)), port: 0, ...options })
-    const pooler = kind === 'PgBouncer' ? await startPgBouncer(proxy.url) : undefined
+    // By default PgBouncer checks a connection that was idle for 30 s. In an outage its check would wait in the client's place.
+    const settings = { server_check_delay: 3_600 }
+    const pooler = kind === 'PgBouncer' ? await startPgBouncer(proxy.url, { settings }) : undefined
 
     async function close(): Promise<void> {
       await pooler?.close()
