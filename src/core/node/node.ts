@@ -39,8 +39,6 @@ export interface NodeConfig {
   readonly balanced?: boolean | undefined
   /** Whether the node is configured as the primary. Its first response then identifies the cluster. Default false. */
   readonly definesCluster?: boolean | undefined
-  /** @internal Whether this is the one address that is configured as the primary. Default false. */
-  readonly declaredPrimary?: boolean | undefined
 }
 
 /** Why a node is not used, in words for an operator. */
@@ -66,7 +64,7 @@ export class Node {
   readonly weight: number
   readonly balanced: boolean
   readonly definesCluster: boolean
-  /** @internal */
+  /** @internal See `NodeSpec.declaredPrimary`. */
   readonly declaredPrimary: boolean
 
   role: Role | undefined
@@ -163,7 +161,7 @@ export class Node {
     this.weight = config.weight ?? 1
     this.balanced = config.balanced ?? false
     this.definesCluster = config.definesCluster ?? false
-    this.declaredPrimary = config.declaredPrimary ?? false
+    this.declaredPrimary = 'declaredPrimary' in config && config.declaredPrimary === true
     this.servers = new KnownServers(this.balanced)
   }
 
