@@ -20,8 +20,9 @@ const WAKE_MS = 2_000
 type HttpReply = readonly [status: number, text: string, type?: string]
 
 export async function serveHttp(proxy: RunningProxy, { host, port }: Address, terminal: Terminal) {
+  const metrics = await metricsOf(proxy)
   const routes = new Map([
-    ['/metrics', await metricsOf(proxy)],
+    ['/metrics', metrics.scrape],
     ['/health', () => healthOf(proxy, terminal.signal)],
   ])
   const page = dashboard(proxy.db)
@@ -40,6 +41,7 @@ export async function serveHttp(proxy: RunningProxy, { host, port }: Address, te
   })
   const close = () => {
     page.close()
+    metrics.close()
     server.close().closeAllConnections()
   }
   await once(server.listen(port, host), 'listening').catch(error => {
@@ -61,15 +63,15 @@ async function healthOf({ db }: RunningProxy, stopping: AbortSignal): Promise<Ht
   return db.status().some(node => node.role === 'primary' && node.usable) ? [200, 'ok\n'] : [503, 'no primary\n']
 }
 
-async function metricsOf(proxy: RunningProxy): Promise<() => Promise<HttpReply>> {
+async function metricsOf(proxy: RunningProxy): Promise<{ scrape(): Promise<HttpReply>; close(): void }> {
   const client = requirePeer<typeof import('prom-client')>('prom-client', '--http')
   const register = new client.Registry()
-  await prometheus(proxy.db, { register })
+  const exporter = await prometheus(proxy.db, { register })
   const metrics = PROXY_METRICS.map(({ name, kind, help, labels, samples }) => ({
     metric: new client[kind]({ name, help, labelNames: labels, registers: [register] }),
     samples,
   }))
-  return async () => {
+  const scrape = async (): Promise<HttpReply> => {
     // An idle process exports nothing about its servers, and the proxy has no canary that would keep it awake.
     await settleWithin(systemClock, WAKE_MS, async () => proxy.db.wake?.())
     for (const { metric, samples } of metrics) {
@@ -78,4 +80,5 @@ async function metricsOf(proxy: RunningProxy): Promise<() => Promise<HttpReply>>
     }
     return [200, await register.metrics(), register.contentType]
   }
+  return { scrape, close: () => exporter.close() }
 }
