@@ -21,6 +21,8 @@ export class PacedOrders {
   readonly #timer = setInterval(() => this.#requests.push(this.#order(this.#requests.length)), EVERY_MS)
   readonly #requests: Promise<void>[] = []
   readonly #acknowledged: number[] = []
+  /** A read that Tidemark has not classified yet counts as a write, and would fail in flight like one. */
+  readonly #readBack: number[] = []
   readonly #writeErrors: string[] = []
   readonly #badReads: unknown[] = []
 
@@ -28,10 +30,10 @@ export class PacedOrders {
     this.#db = db
   }
 
-  /** Resolves when twenty orders that begin after this call have been acknowledged. */
+  /** Resolves when twenty orders that begin after this call have been acknowledged, and read back by a known read. */
   goesOn(): Promise<void> {
     const from = this.#requests.length
-    return until(() => this.#acknowledged.filter(id => id >= from).length >= 20, 'orders succeed', PATIENT_MS)
+    return until(() => this.#readBack.filter(id => id >= from).length >= 20, 'orders succeed', PATIENT_MS)
   }
 
   /** Ends the load. `query` asks the new primary. */
@@ -71,6 +73,7 @@ export class PacedOrders {
       const result = await session.query(`SELECT id FROM orders WHERE id = ${id}`)
       const rows = Array.isArray(result) ? result[0] : result.rows
       if (rows.length === 0) this.#badReads.push(`order ${id} is missing`)
+      if (session.lastOutcome?.reason !== 'catalog-pending') this.#readBack.push(id)
     } catch (error) {
       this.#badReads.push(error)
     }
