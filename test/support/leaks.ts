@@ -1,5 +1,5 @@
 /** Finds the databases and event listeners that a test file leaves open. They would receive the next file's events. */
-import { type ChannelListener, channel } from 'node:diagnostics_channel'
+import { type Channel, type ChannelListener, channel } from 'node:diagnostics_channel'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect } from 'vitest'
 import { Database } from '../../src/core/database/database.js'
@@ -27,6 +27,12 @@ const EVENTS: readonly (keyof Events)[] = [
   'tidemark:alert',
   'tidemark:warning',
 ]
+
+/**
+ * Held for the life of the process. Node 20 collects a channel without subscribers, and its finalizer then unregisters whichever
+ * channel has that name by then. Tidemark would go on publishing to that one, and tests would subscribe to another.
+ */
+const CHANNELS = EVENTS.map(event => channel(event))
 
 /** A database does not finish closing while a connection is checked out. */
 const CLOSE_MS = 2_000
@@ -64,17 +70,16 @@ export function watchForLeaks(): () => Promise<string[]> {
     await Promise.race([Promise.allSettled(closing), sleep(CLOSE_MS, undefined, { ref: false })])
     Object.assign(Database.prototype, { start, close })
 
-    const listeners = EVENTS.flatMap(removeListeners)
+    const listeners = CHANNELS.flatMap(removeListeners)
     // A database that is simulated or still closing has listeners of its own, which are no leak.
     return hasSimulated || closing.size > 0 ? databases : [...databases, ...listeners]
   }
 }
 
-function removeListeners(event: keyof Events): string[] {
-  const target = channel(event)
+function removeListeners(target: Channel): string[] {
   // Node has no public way to list them.
   const listeners: ChannelListener[] = [...(Reflect.get(target, '_subscribers') ?? [])]
 
   for (const listener of listeners) target.unsubscribe(listener)
-  return listeners.map(() => `a listener of ${event}`)
+  return listeners.map(() => `a listener of ${String(target.name)}`)
 }
