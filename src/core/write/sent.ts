@@ -11,6 +11,8 @@ export interface Sent<R> {
   readonly error?: unknown
   /** A read-only server or a pooler has refused the whole statement, so it changed nothing and may be retried. Default false. */
   readonly isRefused?: boolean
+  /** @internal As `WriteOptions.writesNothing`, for an engine that knows this only afterwards. */
+  readonly wroteNothing?: boolean
   /**
    * A position that includes the write, if the write was committed. `undefined`: not known. Then the session does not
    * know where all its writes are.

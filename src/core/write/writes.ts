@@ -424,8 +424,9 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     const { options, session, mayWrite, policy } = request
     if (!mayWrite) return undefined
 
-    const sessions = session === undefined || options.writesNothing ? [] : [session]
-    return this.#commits.acknowledged(sessions, sent.captured, policy, options.signal, held)
+    const wroteNothing = options.writesNothing || sent.wroteNothing
+    const sessions = session === undefined || wroteNothing ? [] : [session]
+    return this.#commits.acknowledged(sessions, sent.captured, wroteNothing ? undefined : policy, options.signal, held)
   }
 
   /** Publishes that a read was refused because there is no primary, and returns the error. */

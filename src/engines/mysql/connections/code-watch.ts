@@ -2,7 +2,7 @@
  * Knows which names lead to the application's code: views, and tables with triggers. Such code may set a variable or
  * take a lock, unseen in the statement's text. So the connection is reset after the statement, whatever the code does.
  *
- * The list is read from the primary while statements run, and no statement waits for it. If the list is old, as in a
+ * The list is read from the primary while statements run, and only a write policy waits for it. If the list is old, as in a
  * quiet application, the statement's connection waits for the next list before its next user. If that list is late, the
  * statement counts as reaching code. A name never leaves the list, since a replica may still have the dropped object.
  */
@@ -48,6 +48,8 @@ export interface CodeWatchContext {
 export class CodeWatch {
   readonly #context: CodeWatchContext
   readonly #names = new Set<string>()
+  /** Those of the names through which a read can write. A read fires no trigger. */
+  readonly #views = new Set<string>()
   #verdicts = new WeakMap<Statement, boolean>()
   /** By the check of a connection: whether it has the list as a prepared statement. */
   readonly #isPrepared = new WeakMap<Row, boolean>()
@@ -58,6 +60,8 @@ export class CodeWatch {
   #changedAt = Number.NEGATIVE_INFINITY
   /** Settles when the list that is being read has come, or is late. */
   #reading: Promise<unknown> | undefined
+  /** Settles when the last list has come or failed, however late. */
+  #listed: Promise<void> = Promise.resolve()
   #isLate = false
   #failures = 0
 
@@ -75,6 +79,15 @@ export class CodeWatch {
     if (now < this.#freshUntil) return this.#isListed(statement)
     if (this.#reading === undefined || this.#isLate || (this.#hasListed && this.#isListed(statement))) return true
     return this.#reading.then(() => now >= this.#freshUntil || this.#isListed(statement))
+  }
+
+  /** Call it after {@link reachesCode}. Waits for a current list, and resolves to true without one. Never rejects. */
+  async mayReadView({ words }: Statement, timeoutMs: number): Promise<boolean> {
+    const { clock } = this.#context
+    const now = clock.now()
+    if (now >= this.#freshUntil) await settleWithin(clock, Math.max(AWAITED_MS, timeoutMs), () => this.#listed)
+
+    return now >= this.#freshUntil || words === undefined || words.some(word => this.#views.has(word))
   }
 
   /** This process has changed the schema. */
@@ -95,10 +108,10 @@ export class CodeWatch {
 
   #begin(): void {
     this.#isLate = false
-    const done = this.#read().then(() => {
+    this.#listed = this.#read().then(() => {
       this.#reading = undefined
     })
-    this.#reading = settleWithin(this.#context.clock, AWAITED_MS, () => done).then(settled => {
+    this.#reading = settleWithin(this.#context.clock, AWAITED_MS, () => this.#listed).then(settled => {
       this.#isLate = 'cause' in settled
     })
   }
@@ -127,8 +140,11 @@ export class CodeWatch {
         const objects = await this.#list(query, row)
         const counting = objects.some(({ kind }) => kind === 'SEQUENCE') ? await query(NAMES_WITH_SEQUENCE) : []
         // A stored function shows in the text, unless it has the name of one that other versions have built in.
-        for (const { name, kind } of [...objects, ...counting])
-          if (kind !== 'FUNCTION' || HARMLESS.has(name!)) this.#names.add(name!)
+        for (const { name, kind } of [...objects, ...counting]) {
+          if (kind === 'FUNCTION' && !HARMLESS.has(name!)) continue
+          this.#names.add(name!)
+          if (kind === 'VIEW' || kind === 'FUNCTION') this.#views.add(name!)
+        }
         if (this.#names.size > known) this.#verdicts = new WeakMap()
         if (this.#names.size > known && this.#hasListed) onNewCode()
         if (!sees && (this.#seesTriggers || !this.#hasListed)) warn(HIDDEN_TRIGGERS)

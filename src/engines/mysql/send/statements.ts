@@ -6,7 +6,7 @@ import type { OwnValue } from '../../../core/read/own-values.js'
 import type { ReadAnswer, ReadForm } from '../../../core/read/read-form.js'
 import type { SendRead } from '../../../core/read/reads.js'
 import type { Sent } from '../../../core/write/sent.js'
-import type { WriteOptions, WritePlan } from '../../../core/write/writes.js'
+import type { SendWrite, WriteOptions, WritePlan } from '../../../core/write/writes.js'
 import type { Classifier as SqlClassifier } from '../../sql/classified.js'
 import { Interrupt } from '../../sql/interrupt.js'
 import type { QueryOptions } from '../../sql/query-options.js'
@@ -165,12 +165,25 @@ export class Statements extends SqlStatements<MysqlTypes> {
       classified.onlyReads && (tracksWrites || mayRetry) && this.#code.reachesCode(classified.statement) !== false
     const guards = mayHideWrite && on === undefined
     const send = (lease: Lease, node: Node, plan: WritePlan) => this.#sendWrite(scope, statement, lease, node, plan, guards)
-    if (!guards) return { send, options: mayHideWrite ? { ...options, mayWrite: true, isPending: true } : options }
+    if (!mayHideWrite) return { send, options }
+    if (!guards) {
+      const asWrite = { ...options, mayWrite: true, isPending: true, writesNothing: false }
+      return { send: this.#checkingForViews(classified.statement, send), options: asWrite }
+    }
     const recover = (error: unknown) =>
       isReadOnlyError(error) || error instanceof PrimaryNeeded
         ? this.moveToPrimary(scope, statement, new PrimaryNeeded('needs-primary'))
         : Promise.reject(error)
     return { send, options, recover }
+  }
+
+  /** An unguarded read gets the write policy only if it names a view. The list of views may arrive after the read's answer. */
+  #checkingForViews(statement: Statement, send: SendWrite<Lease, Result>): SendWrite<Lease, Result> {
+    return async (lease, node, plan) => {
+      const mayWrite = plan.policy !== undefined && this.#code.mayReadView(statement, plan.policy.timeoutMs)
+      const sent = await send(lease, node, plan)
+      return { ...sent, wroteNothing: sent.error === undefined && !(await mayWrite) }
+    }
   }
 
   async #sendRead(scope: Scope, statement: Pending, lease: Lease, node: Node, form: ReadForm): Promise<ReadAnswer<Result>> {

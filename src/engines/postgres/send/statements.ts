@@ -110,8 +110,8 @@ export class Statements extends SqlStatements<PostgresTypes> {
 
     const { kind, declaresCursor, functions, isSkimmed } = classified.statement
     const isQuery = kind === 'read' ? !isSkimmed : kind === 'session' && declaresCursor
-    // Only a view or a policy could make it write. A late catalog lookup is no reason to assume that.
-    return isQuery && functions.length === 0 && (classified.isPending === true || classified.reachesCode !== true)
+    // Only a view or a policy could make it write. Until the catalog has answered, any name may be such a view.
+    return isQuery && functions.length === 0 && classified.isPending !== true && classified.reachesCode !== true
   }
 
   isRefusal(error: unknown): boolean {
