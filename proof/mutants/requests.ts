@@ -9,8 +9,25 @@ const expired = (name: string) => bound(`an expired cookie ${name}`)
 const ANY_ORDER = bound('no order of requests, responses and expiry loses a write')
 const INNER = rule('an inner request of Fetch has the outer writes, and gives its own back')
 const NO_PRIMARY = rule('without a primary, only a GET that lacks its token reads from a replica')
+const busyPage = (name: string) =>
+  ['src/core/read/request-order.test.ts', `under steady writes, with the first read on the primary, ${name}`] as const
 
 export const REQUEST_MUTANTS: readonly SourceMutant[] = [
+  ...mutantsOf('src/core/read/request-order.ts', [
+    [
+      'long-page-stays',
+      'run > SHORT_PAGE_READS',
+      'false',
+      busyPage('a page of 30 reads returns to a replica that lags by 30 ms'),
+    ],
+    [
+      'short-page-waits',
+      'run > SHORT_PAGE_READS',
+      'true',
+      busyPage('a page of four reads does not wait, although it outlasts the lag'),
+    ],
+    ['export-waits', ' || streamsElsewhere', '', busyPage('no read waits while the primary streams rows to the request')],
+  ]),
   ...mutantsOf('src/core/session/request-needs.ts', [
     [
       'post-reads-old',

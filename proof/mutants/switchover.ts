@@ -5,6 +5,9 @@ const simulated = (name: string) => ['src/engines/simulated/failover-wait.test.t
 const real = (name: string) => ['test/engines/switchover.long.test.ts', name] as const
 const OUTAGE = simulated('an outage of 30 s leaves no waiter behind, and fails fast after the budget')
 const FULL_POOL = simulated('the connection timeout holds if the primary has no free connection')
+const afterLatePoll = (name: string) => simulated(`after a late poll ${name}`)
+const retriedBeside = (work: string) => afterLatePoll(`a replica's error is retried for as long as the primary answers ${work}`)
+const CRASHES = simulated('a read that crashes its server runs twice on the primary, and once on each replica')
 
 export const SWITCHOVER_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/core/write/writes.ts', [
@@ -28,6 +31,19 @@ export const SWITCHOVER_MUTANTS: readonly SourceMutant[] = [
     ['waiter-left-behind', 'this.#waiters.delete(waiter)', '', OUTAGE],
     ['waiters-unlimited', 'this.size < MAX_FAILOVER_WAITERS', 'true', simulated('the number of waiters is limited')],
     ['close-leaves-waiters', "waiter.end('cancelled')", 'void waiter', simulated('close() ends the wait')],
+    ['slow-primary-holds-writes', 'if (hasAnswered)', 'if (false)', afterLatePoll('a healthy primary takes writes')],
+    [
+      'frozen-primary-trusted',
+      'TRUSTED_POLLS = 2',
+      'TRUSTED_POLLS = 200',
+      afterLatePoll('a write is not sent to a frozen primary, and runs on its successor'),
+    ],
+    ['outage-unnoticed', 'return isDown &&', 'return false &&', retriedBeside('writes')],
+    ['transactions-prove-no-life', 'this.context.cluster.primary && this.isPollLate', 'undefined', retriedBeside('transactions')],
+  ]),
+  ...mutantsOf('src/core/execution/lost-executions.ts', [
+    ['read-crashes-primary-again', 'this.#onPrimary < MAX_ON_PRIMARY', 'true', CRASHES],
+    ['read-crashes-replica-again', 'this.#replicas?.has(node) !== true', 'true', CRASHES],
   ]),
   ...mutantsOf('src/core/execution/failover-retry.ts', [
     [

@@ -59,6 +59,8 @@ export class FailoverWait {
   #lateCheck: AbortController | undefined
   /** When the primary last answered although its polls were late. */
   #answeredAt = Number.NEGATIVE_INFINITY
+  /** The same for any answer at all: see {@link noteSignOfLife}. */
+  #aliveAt = Number.NEGATIVE_INFINITY
 
   constructor(context: Context, isAnswering: PrimaryCheck) {
     this.#isAnswering = isAnswering
@@ -80,7 +82,7 @@ export class FailoverWait {
   /** Whether there is no primary, and no time to wait for one. It takes a failed poll: one failed connection is not enough. */
   get isOutage(): boolean {
     const { primary } = this.context.cluster
-    const isDown = primary === undefined || (primary.unanswered > 0 && this.#isPrimaryDown && !this.#isOnlySlow)
+    const isDown = primary === undefined || (primary.unanswered > 0 && this.#isPrimaryDown && !this.#isRecent(this.#aliveAt))
     return isDown && this.allowedMs === 0
   }
 
@@ -90,7 +92,7 @@ export class FailoverWait {
    * flight, and may be impossible to retry.
    */
   holds(need: PrimaryNeed): boolean {
-    if (this.limitMs === 0 || this.hasPrimaryFor(need) || this.#isOnlySlow) return false
+    if (this.limitMs === 0 || this.hasPrimaryFor(need) || this.#isRecent(this.#answeredAt)) return false
     return (this.hasPrimaryFor('read') || this.#isPrimaryDown) && this.allowedMs > 0
   }
 
@@ -128,8 +130,16 @@ export class FailoverWait {
   noteAnswer(): void {
     if (!this.isPollLate) return
 
-    this.#answeredAt = this.context.clock.now()
+    this.#answeredAt = this.#aliveAt = this.context.clock.now()
     for (const waiter of this.#waiters) waiter.end('resumed')
+  }
+
+  /**
+   * Call this for any other answer, such as one inside a transaction. It disproves an outage, but releases no write, because a
+   * pooler that is paused for a switchover still serves its open transactions.
+   */
+  noteSignOfLife(node: Node): void {
+    if (node === this.context.cluster.primary && this.isPollLate) this.#aliveAt = this.context.clock.now()
   }
 
   /** Resolves to whether a primary has come within `timeoutMs`. `false` also after {@link close}, or when `signal` aborts. */
@@ -177,9 +187,9 @@ export class FailoverWait {
     return this.#isPrimaryDown && engine.rerouteReasonOf(cluster.primary?.problem?.cause, false) !== 'unreachable'
   }
 
-  get #isOnlySlow(): boolean {
+  #isRecent(answeredAt: number): boolean {
     const { clock, pollTimeoutMs } = this.context
-    return clock.now() - this.#answeredAt < TRUSTED_POLLS * pollTimeoutMs
+    return clock.now() - answeredAt < TRUSTED_POLLS * pollTimeoutMs
   }
 
   #abortLateCheck(): void {
@@ -189,7 +199,7 @@ export class FailoverWait {
 
   #onChange(node: Node): void {
     const { cluster, engine } = this.context
-    if (!this.isPollLate) this.#answeredAt = Number.NEGATIVE_INFINITY
+    if (!this.isPollLate) this.#answeredAt = this.#aliveAt = Number.NEGATIVE_INFINITY
     if (cluster.isIncomplete) return
     if (this.limitMs > 0) this.#notePrimary()
     if (this.size === 0) return

@@ -105,6 +105,8 @@ export class ReadFailures<L extends Lease, N extends EngineNode<L>> {
 
   /** Call it when `node` has served the read. */
   served(node: Node): void {
+    // A transaction has only taken its connection so far.
+    if (!this.#read.isTransaction) this.#parts.failover.noteSignOfLife(node)
     if (this.#primaryRetry === undefined || node.role !== 'primary') return
 
     this.#parts.replicaErrors.logSuccess(this.#primaryRetry)

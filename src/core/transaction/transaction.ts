@@ -31,6 +31,7 @@ import type { Outcome } from '../events/outcome.js'
 import type { EngineNode, Lease } from '../execution/engine.js'
 import { OutcomeUnknownError } from '../execution/errors.js'
 import type { ExecutionContext } from '../execution/execution-context.js'
+import type { FailoverWait } from '../execution/failover-wait.js'
 import type { InFlight, Use } from '../execution/in-flight.js'
 import type { Node } from '../node/node.js'
 import type { Position } from '../position/position.js'
@@ -62,6 +63,7 @@ interface TransactionContext<L extends Lease> extends Pick<Commits<L, EngineNode
   readonly inFlight: InFlight<L>
   readonly commitWait: CommitWait | undefined
   readonly callers: Callers
+  readonly failover: FailoverWait
   waitForOtherRegions(session: Session, mayWrite: boolean, signal: AbortSignal | undefined): Promise<void> | undefined
   reachesLatest(
     node: Node,
@@ -339,6 +341,7 @@ export class Transaction<L extends Lease, K extends L = L> {
     const record = this.#record
     if (answer.isLost) this.#isLost = true
     if (error !== undefined || hasRows) this.#isFresh = false
+    if (error === undefined) this.#host.failover.noteSignOfLife(this.node)
 
     // 3. Decide whether the transaction has ended, and take the position.
     const effect = this.#verdictOf(sentStep, answer, hasRows)

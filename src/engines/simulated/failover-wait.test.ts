@@ -3,6 +3,7 @@ import { getEventListeners, setMaxListeners } from 'node:events'
 import { describe, expect, test, vi } from 'vitest'
 import { simulatedWorld } from '../../../test/engines/simulated-world.js'
 import { MAX_FAILOVER_WAITERS } from '../../core/execution/failover-wait.js'
+import { primary } from '../../core/routing/primary.js'
 import { replica } from '../../core/routing/replica.js'
 import { asWrite } from '../../core/write/writes.js'
 import { SimulatedCluster } from './cluster.js'
@@ -250,8 +251,12 @@ describe('after a late poll', () => {
     expect((await during(() => held)).error).toBeUndefined()
   })
 
-  test("a replica's error is retried for as long as the primary answers other statements", async () => {
-    const { db, during, pass, write } = await withLatePolls({ failoverWaitMs: undefined })
+  test.each([
+    ['writes', session => session.write([['k', '1']])],
+    ['transactions', session => session.transaction(each => each.write([['k', '1']]))],
+    ['reads', session => session.read(['k'], { ladder: [primary()] })],
+  ])("a replica's error is retried for as long as the primary answers %s", async (_, usePrimary) => {
+    const { db, during, pass } = await withLatePolls({ failoverWaitMs: undefined })
     const { executor } = db.core
     executor.context.engine.isRetryable = () => true
     const failsOnReplicas = async (lease, { role }) => {
@@ -261,7 +266,7 @@ describe('after a late poll', () => {
     }
     const read = () => during(() => executor.read(db.session(), {}, failsOnReplicas))
 
-    await during(write)
+    await during(() => usePrimary(db.session()))
     expect(await read()).toBe('served')
 
     await pass(2_500)
