@@ -1,7 +1,9 @@
 /** The engine below the pool, on one primary and one replica. */
 
+import { syncBuiltinESMExports } from 'node:module'
+import os from 'node:os'
 import mysql from 'mysql2/promise'
-import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { Position } from '../../src/core/position/position.js'
 import type { TokenStore } from '../../src/core/session/token-store.js'
 import { mysqlTokenStore, Tidemark, type TidemarkConfig } from '../../src/engines/mysql/index.js'
@@ -380,7 +382,14 @@ describeEachFlavor('the engine', flavor => {
     })
   })
 
-  test('the canary reads its writes', async () => {
+  test('the canary reads its writes, even on a host with a long name', async () => {
+    const hostname = vi.spyOn(os, 'hostname').mockReturnValue('h'.repeat(63))
+    syncBuiltinESMExports()
+    onTestFinished(() => {
+      hostname.mockRestore()
+      syncBuiltinESMExports()
+    })
+
     const { db, log } = await opened()
     const paths = new Set<string>()
     const events = await collected('tidemark:canary', async () => {

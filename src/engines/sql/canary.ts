@@ -122,8 +122,8 @@ export class RunningCanary implements Canary {
   readonly #everyMs: number
   readonly #timeoutMs: number
   readonly #create: boolean
-  /** The key of this canary's row. */
-  readonly #id = `${hostname()} ${process.pid} ${randomBytes(6).toString('hex')}`
+  /** The key of this canary's row. MySQL's column holds 64 characters, and a pod's name alone can have 63. */
+  readonly #id = `${hostname().slice(0, 40)} ${process.pid} ${randomBytes(6).toString('hex')}`
   readonly #stopping = new AbortController()
   #written = 0
   #ready = false
