@@ -8,6 +8,7 @@
  * `test/stacks`, and the proxy's `/health` in `test/proxy/command.long.test.ts`.
  */
 import { createServer, type OutgoingHttpHeaders } from 'node:http'
+import DataLoader from 'dataloader'
 import { sql } from 'drizzle-orm'
 import { Cache } from 'drizzle-orm/cache/core'
 import { drizzle } from 'drizzle-orm/node-postgres'
@@ -469,6 +470,17 @@ describe.each(['sessions', 'commit wait', 'the proxy'] as const)('right after a 
   })
 
   if (!isProxy) {
+    test('a batched read keeps its guarantee (one DataLoader per request)', () =>
+      expectRemedyPreventsStaleRead(async (each, hasRemedy) => {
+        const newLoader = () => new DataLoader(async keys => Array(keys.length).fill(await versionOn(each.pool)))
+        const shared = newLoader()
+        const load = (key: string) => (hasRemedy ? newLoader() : shared).load(key)
+
+        await beginWrite(each)
+        const [, version] = await Promise.all([asVisitor(each, () => load('a')), withLatest(each, () => load('b'))])
+        return version
+      }, site()))
+
     test('a health check reaches the primary with a hint', async () => {
       await until(() => isOnReplica(site(), 'SELECT 1'), 'the replica answers the control')
       expect(await isOnReplica(site(), `${HINT} SELECT 1`)).toBe(false)
