@@ -198,6 +198,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
       get useReplicas() {
         return usesReplicas()
       },
+      sampledLagMs: () => this.#dryRun?.sampler.lagMs ?? 0,
       lostWrites: this.#config.lostWrites ?? 'reissue',
       // A read in a remote region has the local one to fall back on.
       failoverWaitMs: isRemoteRegion ? 0 : this.#config.failoverWaitMs,
@@ -328,6 +329,8 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     this.#dryRun ??= new DryRun({
       cluster: this.cluster,
       clock: this.clock,
+      monitor: this.#monitor,
+      commitWaitMs: this.executor.context.commitWaitMs,
       log: dryRunLogOf(this.#config, this.log),
       guarantee: this.#config.guarantee,
       host: this.dryRunHost,

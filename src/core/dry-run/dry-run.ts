@@ -5,17 +5,18 @@
  * **Example.** With `useReplicas: false`, 37 of 100 reads get the reason `replicas-off`. The log says that replicas could serve
  * 37%, and why the others would stay on the primary.
  *
- * **Read in this order:** `routing/replicas-off.ts`, which predicts each read, this file, and `dry-run-result.ts`.
+ * **Read in this order:** `routing/replicas-off.ts`, which predicts each read, this file, `lag-sampler.ts`, and
+ * `dry-run-result.ts`.
  */
-import type { Cluster } from '../cluster/cluster.js'
 import { listen } from '../events/events.js'
 import { Histogram } from '../events/histogram.js'
 import type { OperatorLog } from '../events/operator-log.js'
 import type { PrimaryStatement } from '../events/primary-statements.js'
 import { isReadable } from '../routing/pick-replica.js'
-import type { Clock, Timer } from '../support/clock.js'
+import type { Timer } from '../support/clock.js'
 import type { Guarantee } from '../token/history.js'
 import { type DryRunResult, dryRunResult, MIN_READS, type ReadCounts } from './dry-run-result.js'
+import { LagSampler, type LagSamplerParts } from './lag-sampler.js'
 
 const CHECK_AFTER_MS = 60_000
 const REPEAT_AFTER_MS = 3_600_000
@@ -31,9 +32,7 @@ export interface DryRunHost {
   statements(): readonly PrimaryStatement[]
 }
 
-export interface DryRunParts {
-  readonly cluster: Cluster
-  readonly clock: Clock
+export interface DryRunParts extends LagSamplerParts {
   readonly log: Pick<OperatorLog, 'info'>
   readonly guarantee: Guarantee | undefined
   readonly host: DryRunHost | undefined
@@ -42,6 +41,7 @@ export interface DryRunParts {
 }
 
 export class DryRun {
+  readonly sampler: LagSampler
   readonly #parts: DryRunParts
   /** The proxy can switch replicas off at runtime. Earlier reads are no part of the dry run. */
   readonly #readsBefore: ReadCounts
@@ -55,6 +55,7 @@ export class DryRun {
   /** Follows the reads from now until `end`. */
   constructor(parts: DryRunParts) {
     this.#parts = parts
+    this.sampler = new LagSampler(parts)
     this.#readsBefore = parts.reads()
     this.#unlisten = listen(parts.cluster.name, {
       'tidemark:read': () => {
@@ -79,6 +80,7 @@ export class DryRun {
   /** Logs the final result, unless the database has neither started nor served a read. */
   end(): void {
     this.#unlisten()
+    this.sampler.close()
     this.#timer?.cancel()
     if (this.#isAnnounced || this.#reads().total > 0) this.#log()
   }
@@ -95,9 +97,10 @@ export class DryRun {
     const now = clock.now()
     if (now - this.#sampledAt < SAMPLE_EVERY_MS) return
     this.#sampledAt = now
+    this.sampler.request()
 
     const replicas = cluster.nodes.filter(node => isReadable(node, undefined))
-    const lags = replicas.map(({ lagMs, servers }) => Math.max(lagMs, servers.behindMs))
+    const lags = replicas.map(({ lagMs, servers }) => Math.max(lagMs, servers.behindMs, this.sampler.lagMs))
     if (lags.length > 0) this.#lag.record(Math.min(...lags))
   }
 

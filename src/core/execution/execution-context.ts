@@ -61,6 +61,8 @@ export interface ExecutionContext<L extends Lease, N extends EngineNode<L>> exte
   readonly onFullPool?: ((error: unknown) => void) | undefined
   /** `false`: no read may have another ladder than `ladder`, which has only the primary. Both may change. Default true. */
   readonly useReplicas?: boolean | undefined
+  /** @internal In a dry run: see `LagSampler.lagMs`. */
+  readonly sampledLagMs?: () => number
   /** @internal The ladder while replicas are on. */
   readonly configuredLadder?: Ladder
   readonly lostWrites: LostWrites

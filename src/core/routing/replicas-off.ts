@@ -17,13 +17,14 @@ export function withoutReplicas(configured: Ladder): Ladder {
  * The reason of a read while replicas are off. `request` has the ladder that would apply otherwise. The switch must not load
  * the primary, so `latest` and commit wait send no position query: the replicas' recent lag stands for their fence.
  */
-export function reasonWithoutReplicas(request: ReadRequest, router: Router, commitWaitMs = 0): PrimaryReason {
+export function reasonWithoutReplicas(request: ReadRequest, router: Router, commitWaitMs = 0, sampledLagMs = 0): PrimaryReason {
   const { cluster, waitingRoom } = router
   const { fence, guarantee, ladder } = request
   const replicas = cluster.nodes.filter(node => isReadable(node, undefined))
   if (replicas.length === 0) return 'no-replica'
   if (ladder.every(({ fallback }) => fallback)) return 'requested'
   const maxLagMs = guarantee === 'commit-wait' ? commitWaitMs : LATEST_WAIT_MS
+  if (fence.isLatest && sampledLagMs > maxLagMs) return 'behind'
   if (fence.isLatest) return replicas.some(node => !isTooOld(node, maxLagMs, cluster)) ? 'replicas-off' : 'behind'
   // As for a real read. Otherwise a replica would seem to lack each write until its next regular poll.
   if (fence.kind === 'at' && !replicas.some(node => opens(fence, node))) waitingRoom.passedBy(fence)

@@ -23,7 +23,7 @@ async function stage(config: Partial<SimulatedDatabaseConfig> = {}) {
       for (let done = 0; done < times; done++) await db.session().read(['k'])
     })
   const newLinesAfter = (minutes: number) => pass(minutes * MINUTE_MS).then(() => lines.splice(0))
-  return { cluster, db, during, pass, read, newLinesAfter, close }
+  return { cluster, simulation, db, during, pass, read, newLinesAfter, close }
 }
 
 test('logs a minute after the first read, then hourly while there are reads, and when it closes', async () => {
@@ -77,6 +77,32 @@ test.each([
     await during(() => db.session().write([['k', String(round)]]))
     await read(2)
     await pass(200)
+  }
+  expect(await newLinesAfter(1)).toEqual([OFF, expect.stringMatching(expected)])
+})
+
+test.each([
+  { guarantee: 'commit-wait', lagMs: 40, expected: /serve 100% .* below about 100 ms/ },
+  { guarantee: 'commit-wait', lagMs: 150, expected: /serve \d% .* below about 200 ms/ },
+  { guarantee: 'commit-wait', lagMs: 400, expected: /serve \d% .* below about 500 ms/ },
+  { guarantee: 'latest', lagMs: 0, expected: /serve 100% / },
+  { guarantee: 'latest', lagMs: 40, expected: /serve \d% / },
+] as const)('with $guarantee, notices $lagMs ms of lag if only others write', async ({ guarantee, lagMs, expected }) => {
+  const { cluster, simulation, during, pass, read, newLinesAfter } = await stage({ guarantee })
+  const config = {
+    name: 'writer',
+    from: 'writer',
+    clock: simulation.clock('writer'),
+    nodes: [{ id: 'a' }],
+    secret: 'x'.repeat(16),
+  }
+  const writer = await during(() => simulatedDatabase(cluster, config))
+  cluster.delayReplay('b', lagMs)
+
+  for (let round = 0; round < 1_500; round++) {
+    await during(() => writer.session().write([['k', String(round)]]))
+    if (round % 10 === 0) await read(1)
+    await pass(20)
   }
   expect(await newLinesAfter(1)).toEqual([OFF, expect.stringMatching(expected)])
 })
