@@ -41,7 +41,7 @@ const LATEST = { guarantee: 'latest' } as const
 /** The greatest `commitWaitMs`, so that a commit still waits while a story reads. */
 const LONG_WAIT_MS = 10_000
 
-type Mode = 'sessions' | 'commit wait' | 'the proxy'
+type Mode = 'sessions' | 'commit wait' | 'latest' | 'the proxy'
 type Story = (site: Site, hasRemedy: boolean) => Promise<number>
 
 /** One process of an application. */
@@ -85,6 +85,7 @@ async function proxySite(commitWaitMs: number | undefined): Promise<Site> {
 
 function openSite(mode: Mode, commitWaitMs?: number, config: Partial<TidemarkConfig> = {}): Promise<Site> {
   if (mode === 'the proxy') return proxySite(commitWaitMs)
+  if (mode === 'latest') return librarySite({ ...config, ...LATEST })
   return librarySite(mode === 'sessions' ? config : { ...config, guarantee: 'commit-wait', commitWaitMs })
 }
 
@@ -198,7 +199,7 @@ const graphqlRoute = (site: Site, mode: Mode) =>
     .use(middleware(site))
     .use('/graphql', mode === 'sessions' ? middleware(site, { guarantee: 'read-your-writes' }) : next)
 
-/** With sessions, each of these needs its remedy. With commit wait, the page says that they need nothing. */
+/** With sessions, each of these needs its remedy. In the other modes, the manual says that they need nothing. */
 const STORIES: Readonly<Record<string, (site: Site, hasRemedy: boolean, mode: Mode) => Promise<number>>> = {
   'a webhook, a pushed change, or a client without cookies (latest on the route)'(site, hasRemedy) {
     return afterAnothersWrite(site, express().use(middleware(site), hasRemedy ? middleware(site, LATEST) : next))
@@ -344,7 +345,7 @@ describe('with sessions', () => {
   })
 })
 
-describe.each(['commit wait', 'the proxy'] as const)('with %s, no remedy is needed for', mode => {
+describe.each(['commit wait', 'latest', 'the proxy'] as const)('with %s, no remedy is needed for', mode => {
   const site = useSite(mode)
 
   test.each(Object.entries({ ...STORIES, 'several devices': onAnotherDevice } as typeof STORIES))('%s', async (_, story) => {
@@ -419,6 +420,14 @@ async function cachedAfterWrite(site: Site, remedy?: 'latest' | 'hint' | 'backgr
   return asVisitor(site, fill)
 }
 
+test('with latest, neither a shared cache nor a job needs a remedy', async () => {
+  const site = closedAfterTest(await openSite('latest'))
+  const job = (each: Site) => beginWrite(each).then(() => versionOn(each.pool))
+
+  expect(await isStale(each => cachedAfterWrite(each), site, false)).toBe(false)
+  expect(await isStale(job, site, false)).toBe(false)
+})
+
 describe.each(['sessions', 'commit wait', 'the proxy'] as const)('right after a commit, with %s', mode => {
   const site = useSite(mode, LONG_WAIT_MS)
   const isProxy = mode === 'the proxy'
@@ -442,7 +451,7 @@ describe.each(['sessions', 'commit wait', 'the proxy'] as const)('right after a 
     }, site()))
 
   test('a job finds its row', () => {
-    const handlers: Record<Mode, (each: Site) => Promise<number>> = {
+    const handlers: Record<typeof mode, (each: Site) => Promise<number>> = {
       sessions: each => lookUp(each, true),
       'commit wait': each => withLatest(each, () => versionOn(each.pool)),
       'the proxy': each => versionOn(each.workers!),
