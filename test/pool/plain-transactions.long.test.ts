@@ -1,5 +1,6 @@
 /** A transaction without READ ONLY uses a replica after a leading SET TRANSACTION READ ONLY, or with `deferBegin`. */
 import type pg from 'pg'
+import Cursor from 'pg-cursor'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { tidemark as openMysql } from '../../src/engines/mysql/index.js'
 import type { PostgresSession, Tidemark } from '../../src/engines/postgres/index.js'
@@ -19,6 +20,7 @@ const REPEATABLE = 'set transaction isolation level repeatable read'
 const DIVISION_BY_ZERO = '22012'
 const READ_ONLY_TRANSACTION = '25006'
 const IN_FAILED_TRANSACTION = '25P02'
+const QUERY_CANCELED = '57014'
 const DRIVER_ERROR = 'an error without a code'
 
 type Input = string | pg.QueryConfig
@@ -303,6 +305,70 @@ describe('deferBegin', () => {
     expect(lines.filter(line => line.includes('deferBegin'))).toEqual([
       expect.stringMatching(/^GET \/notes\/:id writes .*insert into log/),
     ])
+  })
+})
+
+describe('a statement that is cancelled before it is sent', () => {
+  let names = 0
+  /** Its table is new to Tidemark, so it waits for the catalog. */
+  const waitingWrite = () => `insert into unknown_${names++} values (1)`
+
+  /** Resolves to the statement's error code. */
+  async function cancelled(client: pg.PoolClient, send: (text: string) => Promise<unknown> = text => client.query(text)) {
+    const { processID } = client as unknown as { processID: number }
+    const answer = send(waitingWrite()).catch(error => error.code)
+    await deferring.pool.query('select pg_cancel_backend($1)', [processID])
+    return answer
+  }
+
+  const inTransaction = (work: (client: pg.PoolClient) => Promise<void>) =>
+    withClient(deferring.session().pool, async client => {
+      await expectSteps(client, [['begin'], [READ, 'replica'], ['savepoint s']])
+      await work(client).finally(() => client.query('rollback'))
+    })
+
+  test('aborts a deferred transaction, also after its move', () =>
+    inTransaction(async client => {
+      expect(await cancelled(client)).toBe(QUERY_CANCELED)
+      await expectSteps(client, [[WRITE, IN_FAILED_TRANSACTION]])
+    }))
+
+  test('aborts it if it is a cursor', () =>
+    inTransaction(async client => {
+      expect(await cancelled(client, text => client.query(new Cursor(text)).read(1))).toBe(QUERY_CANCELED)
+      await expectSteps(client, [[WRITE, IN_FAILED_TRANSACTION]])
+    }))
+
+  test("aborts it although the replica's connection is gone", () =>
+    inTransaction(async client => {
+      const open = "from pg_stat_activity where state = 'idle in transaction' and query = 'savepoint s'"
+      expect(await cluster.query('replica-1', `select pg_terminate_backend(pid) ${open}`)).toHaveLength(1)
+      await expect.poll(() => cluster.query('replica-1', `select ${open}`)).toEqual([])
+
+      expect(await cancelled(client)).toBe(QUERY_CANCELED)
+      await expectSteps(client, [[WRITE, IN_FAILED_TRANSACTION]])
+    }))
+
+  test('is undone by a rollback to a savepoint', () =>
+    inTransaction(async client => {
+      expect(await cancelled(client)).toBe(QUERY_CANCELED)
+      await expectSteps(client, [['rollback to s'], [READ, 'replica'], [WRITE]])
+    }))
+
+  test.each([
+    ['during the wait for the catalog', READ, waitingWrite()],
+    ['on the primary', WRITE, WRITE],
+  ])('by a signal %s lets nothing commit', async (_, first, second) => {
+    const stop = new AbortController()
+    const work = deferring.session().transaction(
+      async transaction => {
+        await transaction.query(first)
+        stop.abort(new Error('gone'))
+        await expect(transaction.query(second)).rejects.toThrow('gone')
+      },
+      { signal: stop.signal },
+    )
+    await expect(work).rejects.toMatchObject({ code: 'TIDEMARK_ROLLED_BACK' })
   })
 })
 

@@ -298,27 +298,35 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   /** Lends `work` a connection for a cursor or a stream. Call it within {@link enqueue}. */
   protected async stream(text: string | undefined, work: StreamWork<T, C>): Promise<unknown> {
     const scope = this.#options.scope(text)
-    const ready = this.#whenReady(scope, text, NO_OPTIONS)
-    if (ready !== undefined) await ready
-
-    return runStream(this, scope, text, work).catch(error => {
-      if (this.#failsWaiting(text ?? '', error)) this.queue.failWaiting(error)
-      throw error
-    })
+    try {
+      const ready = this.#whenReady(scope, text, NO_OPTIONS)
+      if (ready !== undefined) await ready
+      return await runStream(this, scope, text, work)
+    } catch (error) {
+      return await this.#fail(text ?? '', NO_OPTIONS, error)
+    }
   }
 
-  /** Runs the statement at the head of the queue, and leaves the client as the server would if it was cancelled unsent. */
   async #runCancellable(input: Input<T>, values: Values<T>, options: QueryOptions): Running<T> {
     try {
       return await this.runNow(input, values, options)
     } catch (error) {
-      if (this.#failsWaiting(input, error)) this.queue.failWaiting(error)
-      if (!this.queue.isCancelled) throw error
-
-      if (this.inTransaction && !this.#connection.transaction.hasFailed) await this.#connection.abort()
-      if (this.heldConnection?.isNeeded === false) this.releaseConnection()
-      throw error
+      return await this.#fail(input, options, error)
     }
+  }
+
+  /**
+   * Rejects with the error of the statement at the head of the queue. A cancel request or a signal may have ended it before it
+   * was sent. The application cannot tell, so its transaction must fail as it would on the server, or the rest would commit.
+   */
+  async #fail(input: Input<T>, { signal }: QueryOptions, error: unknown): Promise<never> {
+    if (this.#failsWaiting(input, error)) this.queue.failWaiting(error)
+
+    if (this.queue.isCancelled || signal?.aborted) {
+      await this.heldConnection?.abort()
+      if (this.heldConnection?.isNeeded === false) this.releaseConnection()
+    }
+    throw error
   }
 
   /** Whether the statements behind this failed one must fail with it: see `StatementQueue.failWaiting`. */

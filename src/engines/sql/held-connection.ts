@@ -92,6 +92,11 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
     return this.transaction.onPrimary
   }
 
+  /** Whether the open transaction can only be rolled back. Keep no copy: {@link abort} changes it between two statements. */
+  get hasFailed(): boolean {
+    return this.transaction.hasFailed
+  }
+
   /** Whether the ladder has chosen the primary, and a replica could have run every statement so far. */
   get standsIn(): boolean {
     return this.#standsIn

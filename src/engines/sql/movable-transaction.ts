@@ -20,6 +20,16 @@ import type { SqlTypes } from './sql-types.js'
 /** A move sends each carried statement again. A transaction moves before it has more. */
 const MAX_CARRIED = 100
 
+export interface Move {
+  /** Why the reads run on the primary. */
+  readonly reason: PrimaryReason
+  /**
+   * Whether the transaction had failed before the statement that moves it. That statement's own error on the replica does not
+   * count, because the application never sees it.
+   */
+  readonly hadFailed: boolean
+}
+
 export class MovableTransaction<T extends SqlTypes> {
   readonly #replica: SqlHeldConnection<T>
   readonly #cluster: Cluster
@@ -31,8 +41,6 @@ export class MovableTransaction<T extends SqlTypes> {
   #isPinned = false
   /** The application has been told that the connection broke. */
   #isBroken = false
-  /** The application has been told of an error, and has not rolled back to a savepoint since. */
-  #isAborted = false
   readonly #plain: PlainTransaction<T> | undefined
 
   constructor(replica: SqlHeldConnection<T>, cluster: Cluster, plain: PlainTransaction<T> | undefined) {
@@ -44,10 +52,10 @@ export class MovableTransaction<T extends SqlTypes> {
 
   /** Whether the next statement could run on the primary, and the application would notice no difference. */
   get canMove(): boolean {
-    const { transaction, isEnded } = this.#replica
+    const { transaction, isEnded, hasFailed } = this.#replica
     if (this.#isPinned || isEnded) return false
     if (this.#plain?.isDeferred) return !this.#hasRead || this.#primaryHasAllSeen
-    if (transaction.hasFailed) return false
+    if (hasFailed) return false
     return !this.#hasRead || (transaction.keepsSnapshot === false && this.#primaryHasAllSeen)
   }
 
@@ -58,9 +66,9 @@ export class MovableTransaction<T extends SqlTypes> {
 
   /** As {@link canMove}. A statement that only ends the transaction needs neither its snapshot nor its cursors. */
   canMoveFor({ classified }: ClientStatement<T>): boolean {
-    const { transaction, isEnded } = this.#replica
+    const { isEnded, hasFailed } = this.#replica
     if (!onlyEnds(classified)) return this.canMove && !(this.#hasRead && classified.statement.looksBack)
-    return !isEnded && !(classified.statement.commits && (this.#isBroken || transaction.hasFailed))
+    return !isEnded && !(classified.statement.commits && (this.#isBroken || hasFailed))
   }
 
   /**
@@ -82,20 +90,18 @@ export class MovableTransaction<T extends SqlTypes> {
     if (effect !== 'none' && !this.#isPinned) this.#carried.push(await this.#replica.carry(statement, effect))
     this.#isPinned ||= this.#carried.length > MAX_CARRIED
     this.#hasRead = hasRead
-    this.#isAborted = false
   }
 
   /** To be called when the application gets a statement's error. The statement may have left something all the same. */
   failed(statement: ClientStatement<T>, effect: Effect): void {
     this.#hasRead ||= readsData(statement)
-    this.#isAborted = this.#replica.transaction.hasFailed
     this.#isBroken ||= this.#replica.isBroken
-    const isUndone = this.#replica.transaction.hasFailed && !statement.classified.statement.isMulti
+    const isUndone = this.#replica.hasFailed && !statement.classified.statement.isMulti
     this.#isPinned ||= this.#isBroken || (effect !== 'none' && !isUndone)
   }
 
-  /** Builds the transaction on `primary`, for the statement `next`. `reason`: why its later reads run there. */
-  async repeatOn(primary: SqlHeldConnection<T>, next: ClientStatement<T>, reason: PrimaryReason): Promise<void> {
+  /** Builds the transaction on `primary`, for the statement `next`. */
+  async repeatOn(primary: SqlHeldConnection<T>, next: ClientStatement<T>, { reason, hadFailed }: Move): Promise<void> {
     const isEnd = onlyEnds(next.classified)
     if (!isEnd && this.#hasRead && !this.#primaryHasAllSeen)
       throw new NotServedError('what this transaction has read', ['another server has become the primary'], 0)
@@ -103,7 +109,7 @@ export class MovableTransaction<T extends SqlTypes> {
     for (const statement of isEnd ? this.#carried.slice(0, 1) : this.#carried)
       await primary.query({ ...statement, scope: 'primary', options, reason, isOwn: true })
     if (this.#hasRead && !isEnd) await primary.fixModes(options)
-    if (this.#isAborted && !isEnd) await primary.abort()
+    if (hadFailed && !isEnd) await primary.abort()
   }
 
   /** After a failover, the new primary may lack commits that the replica has shown. */

@@ -55,6 +55,8 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
   #ownError: Error | undefined
   /** Whether the application has got an error in the open transaction. */
   #hasReturnedError = false
+  /** The connection was lost before {@link abort} reached the server, so its last status is still that of a healthy transaction. */
+  #isAbortLost = false
   /** The client's settings, as long as the connection gets them for each transaction. */
   #settings: CarriedSettings | undefined
 
@@ -102,6 +104,10 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
     return super.isBroken && (this.#hasFatalError || isDestroyed(this.lease.connection))
   }
 
+  override get hasFailed(): boolean {
+    return super.hasFailed || this.#isAbortLost
+  }
+
   override get isEnded(): boolean {
     return this.#isTerminated
   }
@@ -121,11 +127,14 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
   }
 
   override async abort(): Promise<void> {
-    const classified = this.#statements.classify('SELECT')
+    if (!this.inTransaction || this.hasFailed) return
+
+    const classified = this.#statements.classify('SELECT', { on: 'replica' })
     await this.query(
       { input: FAIL, values: undefined, classified, scope: 'primary', options: {}, isOwn: true },
       !this.onPrimary,
     ).catch(() => {})
+    this.#isAbortLost = !this.transaction.hasFailed
   }
 
   override read(statement: ClientStatement<PostgresTypes>): Promise<pg.QueryResult> {

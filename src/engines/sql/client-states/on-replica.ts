@@ -1,10 +1,9 @@
-import type { PrimaryReason } from '../../../core/events/primary-reason.js'
 import { noteError } from '../../../core/execution/node-errors.js'
 import { Reroute } from '../../../core/routing/reroute.js'
 import { takesSnapshot } from '../../../core/transaction/transaction-steps.js'
 import type { SqlClassified } from '../classified.js'
 import { type ClientStatement, type Effect, type SqlHeldConnection, sessionOf } from '../held-connection.js'
-import { MovableTransaction } from '../movable-transaction.js'
+import { MovableTransaction, type Move } from '../movable-transaction.js'
 import { NeedsPrimaryError } from '../needs-primary-error.js'
 import type { PlainTransaction } from '../plain-transaction.js'
 import { primaryReasonOf } from '../primary-reason-of.js'
@@ -45,6 +44,7 @@ export class OnReplica<T extends SqlTypes> implements ClientState<T> {
   async run(given: ClientStatement<T>): Running<T> {
     const client = this.#client
     const statement = withBookmark(client, given)
+    if (this.#replica.hasFailed) this.#plain?.stay()
     this.#plain?.add(statement)
 
     const moved = this.#transaction && (await this.#moveIfNeeded(statement, this.#replica.effectOf(statement)))
@@ -79,8 +79,8 @@ export class OnReplica<T extends SqlTypes> implements ClientState<T> {
   }
 
   /** Moves the transaction to the primary because of the replica, and reports that. If it rejects, nothing has changed. */
-  async reroute(statement: ClientStatement<T>, reroute: Reroute): Promise<Moved<T>> {
-    const moved = await this.#move(statement, reroute.primaryReason ?? 'replica-failed')
+  async reroute(statement: ClientStatement<T>, reroute: Reroute, { hadFailed }: Pick<Move, 'hadFailed'>): Promise<Moved<T>> {
+    const moved = await this.#move(statement, { reason: reroute.primaryReason ?? 'replica-failed', hadFailed })
     publishReroute(this.#client, this.#replica, reroute)
     return moved
   }
@@ -100,27 +100,27 @@ export class OnReplica<T extends SqlTypes> implements ClientState<T> {
 
   /** Moves the transaction if the replica should not run `statement`. Resolves to `undefined` if it stays. */
   async #moveIfNeeded(statement: ClientStatement<T>, effect: Effect): Promise<Moved<T> | undefined> {
-    const { transaction } = this.#replica
+    const { transaction, hasFailed: hadFailed } = this.#replica
     const { classified, scope, options } = statement
     const canMove = this.#movable.canMoveFor(statement)
     const abort = (error: unknown) => this.#failUnsent(statement, error)
     const stay = () => undefined
 
     if (canMove && this.#movable.shouldLeave(statement, effect)) {
-      return this.#move(statement, primaryReasonOf(statement, true)).catch(abort)
+      return this.#move(statement, { reason: primaryReasonOf(statement, true), hadFailed }).catch(abort)
     }
 
     const isUnreachable = this.#client.isClosed || !transaction.node.reachable
-    if (canMove && isUnreachable) return this.reroute(statement, new Reroute('unreachable')).catch(stay)
+    if (canMove && isUnreachable) return this.reroute(statement, new Reroute('unreachable'), { hadFailed }).catch(stay)
 
     const mayMoveForRead = canMove && takesSnapshot(classified.statement)
     const lacksOwn = mayMoveForRead && transaction.reads.lacksWritesOf(sessionOf(scope))
     const isBehind = lacksOwn || (await transaction.waitForLatest(classified.statement, canMove, options.signal)) === false
-    if (isBehind) return this.reroute(statement, new Reroute('not-caught-up')).catch(abort)
+    if (isBehind) return this.reroute(statement, new Reroute('not-caught-up'), { hadFailed }).catch(abort)
 
     // The order of a request's reads is no reason to fail if the primary cannot be reached.
     const goesBack = mayMoveForRead && transaction.isBehindRequest(sessionOf(scope))
-    return goesBack ? this.reroute(statement, new Reroute('not-caught-up')).catch(stay) : undefined
+    return goesBack ? this.reroute(statement, new Reroute('not-caught-up'), { hadFailed }).catch(stay) : undefined
   }
 
   /** Runs a statement on the replica, and once more on the primary if the error may be the replica's own. */
@@ -134,7 +134,7 @@ export class OnReplica<T extends SqlTypes> implements ClientState<T> {
     const movable = this.#transaction
     const effect = replica.effectOf(statement)
     const canMove = movable.canMoveFor(statement)
-    const wasAborted = replica.transaction.hasFailed
+    const hadFailed = replica.hasFailed
 
     try {
       const answer = await replica.query(statement, canMove)
@@ -146,10 +146,11 @@ export class OnReplica<T extends SqlTypes> implements ClientState<T> {
 
       const reroute = movable.hasWrongIsolation
         ? new Reroute('needs-primary', error)
-        : rerouteFor(client, replica, statement, error, wasAborted)
+        : rerouteFor(client, replica, statement, error, hadFailed)
       const moves = reroute !== undefined && canMove && !replica.isEnded
-      const moved = moves && (await this.reroute(statement, reroute).catch(() => undefined))
+      const moved = moves && (await this.reroute(statement, reroute, { hadFailed }).catch(() => undefined))
       if (moved) {
+        client.queue.throwIfAborted()
         const answer = await moved.primary.query(moved.statement)
         logRetry(client, reroute)
         return answer
@@ -179,7 +180,7 @@ export class OnReplica<T extends SqlTypes> implements ClientState<T> {
   }
 
   /** Moves the transaction to the primary. If it rejects, nothing has changed. */
-  async #move(statement: ClientStatement<T>, reason: PrimaryReason): Promise<Moved<T>> {
+  async #move(statement: ClientStatement<T>, { reason, hadFailed }: Move): Promise<Moved<T>> {
     const client = this.#client
     const { statements, queue } = client
     const { input, scope, options } = statement
@@ -189,7 +190,7 @@ export class OnReplica<T extends SqlTypes> implements ClientState<T> {
     try {
       // The other reasons apply to one statement. The later reads are only pinned.
       const isAboutReplica = reason === 'behind' || reason === 'replica-failed'
-      await this.#movable.repeatOn(primary, statement, isAboutReplica ? reason : 'transaction')
+      await this.#movable.repeatOn(primary, statement, { reason: isAboutReplica ? reason : 'transaction', hadFailed })
     } catch (error) {
       primary.release(true)
       throw error

@@ -41,6 +41,7 @@ class Provisional<T extends SqlTypes> implements ClientState<T> {
     const client = this.#client
     const connection = this.#connection
 
+    if (connection.hasFailed) this.#plain?.stay()
     const leading = this.#plain?.add(statement)
     if (leading !== undefined && this.#mayLeavePrimary(statement)) return this.#runAsReadOnly(leading, statement)
     if (this.#plain?.needsPrimaryFor(statement)) connection.pin()

@@ -70,7 +70,7 @@ async function runOnReplica<T extends SqlTypes, C extends SqlHeldConnection<T>>(
 ): Promise<unknown> {
   const replica = connectionOf(client)
   const first = statement()
-  const wasInTransaction = replica.inTransaction
+  const { inTransaction: wasInTransaction, hasFailed: hadFailed } = replica
   const mayRetry = (await state.openStream(first)) && !staysOnReplica(first, replica)
 
   let reroute: Reroute | undefined
@@ -86,7 +86,9 @@ async function runOnReplica<T extends SqlTypes, C extends SqlHeldConnection<T>>(
 
     // Without a primary, the application gets the replica's error.
     const { cause } = reroute
-    const moving = wasInTransaction ? state.reroute(first, reroute) : reconnect(client, replica, first.scope, reroute)
+    const moving = wasInTransaction
+      ? state.reroute(first, reroute, { hadFailed })
+      : reconnect(client, replica, first.scope, reroute)
     await moving.catch(() => Promise.reject(cause))
   } finally {
     if (replica.transaction.isLost) state.streamLost(first)
