@@ -56,9 +56,10 @@ export function readYourWrites<S extends HttpSession>(db: HttpDatabase<S>, optio
 
     await exchange.session.run(next)
     if (exchange.session.storing !== undefined) await exchange.session.storing
-    if (c.error instanceof NotReadyError && c.res.status === 500) {
+    const notReady = NotReadyError.find(c.error)
+    if (notReady !== undefined && c.res.status === 500) {
       const headers = new Headers(c.res.headers)
-      headers.set('Retry-After', retryAfter(c.error))
+      headers.set('Retry-After', retryAfter(notReady))
       c.res = new Response(c.res.body, { status: 503, headers })
     }
     // Setting a header may copy the response, and a response that switches protocols cannot be copied.

@@ -3,11 +3,16 @@
  * ends the read with an error that tells when to retry. Neither is in the default ladder.
  */
 import type { Node } from '../node/node.js'
+import { isObject } from '../support/describe-value.js'
 import { TidemarkError } from '../support/errors.js'
 import { number } from '../support/kinds.js'
 import { checkOptions } from '../support/options.js'
 import type { Rung } from './ladder.js'
 import { isReadable } from './pick-replica.js'
+
+const DEFAULT_RETRY_AFTER_MS = 1_000
+/** A chain of causes may be circular. */
+const MAX_WRAPPERS = 10
 
 export interface StaleOptions {
   /** The maximum replication lag of a replica that may serve the read, in milliseconds. */
@@ -49,6 +54,28 @@ export class NotReadyError extends TidemarkError {
     super('TIDEMARK_NOT_READY', `no replica has caught up with this session's writes yet; retry in ${retryAfterMs} ms`)
     this.retryAfterMs = retryAfterMs
   }
+
+  /**
+   * Recognizes this error even if an ORM has wrapped or copied it. Returns `undefined` for any other error. Use it in your own
+   * error handlers instead of `instanceof`.
+   */
+  static find(error: unknown): NotReadyError | undefined {
+    let inner = error
+    for (let depth = 0; depth < MAX_WRAPPERS && isObject(inner); depth++) {
+      if (inner instanceof NotReadyError) return inner
+
+      const { code, message, cause, parent } = inner as Record<string, unknown>
+      // Prisma, TypeORM and MikroORM copy the code and the message. Prisma drops everything else.
+      if (code === 'TIDEMARK_NOT_READY') return new NotReadyError(retryAfterIn(String(message)))
+      // Sequelize calls its cause `parent`.
+      inner = cause ?? parent
+    }
+    return undefined
+  }
+}
+
+function retryAfterIn(message: string): number {
+  return Number(/writes yet; retry in (\d+(\.\d+)?) ms/.exec(message)?.[1] ?? DEFAULT_RETRY_AFTER_MS)
 }
 
 export interface NotReadyOptions {
@@ -62,6 +89,6 @@ export interface NotReadyOptions {
  */
 export function notReady(options: NotReadyOptions = {}): Rung {
   checkOptions('notReady()', options, { retryAfterMs: number({ min: 0 }) })
-  const { retryAfterMs = 1_000 } = options
+  const { retryAfterMs = DEFAULT_RETRY_AFTER_MS } = options
   return { name: 'notReady', fenced: true, step: () => ({ kind: 'refusal', error: new NotReadyError(retryAfterMs) }) }
 }
