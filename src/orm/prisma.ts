@@ -9,7 +9,8 @@
  *
  * **What is sound.** Each session hands its operations to Prisma in a `setImmediate` callback of its own. Node runs all
  * promise reactions and ticks between two such callbacks. So Prisma has sent one session's batch before the next
- * session's operations arrive. Operations of one session are still batched.
+ * session's operations arrive. Operations of one session are still batched, unless they belong to different calls of
+ * `db.withOptions()`, whose options would otherwise reach each other's statements.
  */
 
 import { checkDatabase } from '../core/support/check-database.js'
@@ -29,8 +30,8 @@ export interface PrismaExtension {
 }
 
 /**
- * A Prisma Client extension that runs each operation in its caller's session, even when Prisma batches operations. Throws
- * `ConfigurationError` if `db` is not a Tidemark database.
+ * A Prisma Client extension that runs each operation in its caller's session and with its caller's `db.withOptions()`, even
+ * when Prisma batches operations. Throws `ConfigurationError` if `db` is not a Tidemark database.
  *
  * ```ts
  * import { readYourWrites } from 'tidemark/prisma'
@@ -43,19 +44,19 @@ export interface PrismaExtension {
  */
 export function readYourWrites(db: PrismaDatabase): PrismaExtension {
   checkDatabase('readYourWrites()', db, 'currentSession')
-  /** The turn that each session's operations wait for. Operations without a session share one. */
+  /** The turn that each batch's operations wait for. Operations without a session share one. */
   const turns = new Map<object | undefined, Promise<void>>()
 
-  function turnOf(session: object | undefined): Promise<void> {
-    let turn = turns.get(session)
+  function turnOf(key: object | undefined): Promise<void> {
+    let turn = turns.get(key)
     if (turn === undefined) {
       turn = new Promise(begin => {
         setImmediate(() => {
-          turns.delete(session)
+          turns.delete(key)
           begin()
         })
       })
-      turns.set(session, turn)
+      turns.set(key, turn)
     }
     return turn
   }
@@ -64,9 +65,23 @@ export function readYourWrites(db: PrismaDatabase): PrismaExtension {
     name: 'tidemark',
     query: {
       async $allOperations({ args, query }) {
-        await turnOf(db.currentSession)
+        await turnOf(batchKeyOf(db.currentSession))
         return await query(args)
       },
     },
   }
+}
+
+/** A call's options also apply to the forks of its session, so a key stands for a pair of call and session. */
+const batchKeys = new WeakMap<object, WeakMap<object, object>>()
+
+/** Operations with the same key may share a batch. */
+function batchKeyOf(session: { readonly optionsCall?: object } | undefined): object | undefined {
+  const call = session?.optionsCall
+  if (session === undefined || call === undefined) return session
+
+  const keys = batchKeys.get(call) ?? new WeakMap<object, object>()
+  batchKeys.set(call, keys)
+  if (!keys.has(session)) keys.set(session, {})
+  return keys.get(session)
 }

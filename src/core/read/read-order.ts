@@ -34,7 +34,7 @@ export class ReadOrder<L extends Lease, N extends EngineNode<L>> {
     this.#parts = parts
     this.#read = read
     this.#callers = parts.latest.callers
-    this.#ofCaller = bookmark && this.#callers.beginRead(bookmark, isBound)
+    this.#ofCaller = bookmark && this.#callers.beginRead(bookmark, isBound && !needs.isOptOut)
   }
 
   /** Begins the read's walk, on which the router prefers the servers that keep the order. */

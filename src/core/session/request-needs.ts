@@ -46,7 +46,7 @@ export interface SessionFacts {
 
 /** What the application has said about one read. */
 export interface ReadFacts {
-  readonly guarantee?: TokenlessGuarantee | undefined
+  readonly guarantee?: TokenlessGuarantee | 'eventual' | undefined
   readonly ladder?: unknown
   readonly on?: 'primary' | 'replica' | undefined
 }
@@ -62,10 +62,16 @@ export interface ReadNeeds {
   readonly fallsBack?: boolean
   /** Another region may serve, if the session's write has not arrived here. */
   readonly mayLeaveRegion?: boolean
+  /** @internal The application has asked for no guarantee, so `eventual` is no downgrade. */
+  readonly isOptOut?: boolean
 }
+
+const OPTED_OUT: ReadNeeds = { guarantee: 'eventual', primary: 'by-ladder', isOptOut: true }
 
 /** The needs of a read that begins now. `request` is `undefined` for a session that the application has opened itself. */
 export function readNeeds(request: RequestFacts | undefined, session: SessionFacts, read: ReadFacts = {}): ReadNeeds {
+  if (read.guarantee === 'eventual') return OPTED_OUT
+
   const reason = request && precautionFor(request, session)
   const requested = read.guarantee ?? (session.hasLateWrites ? 'latest' : session.guarantee)
   const isByToken = !isTokenless(requested)

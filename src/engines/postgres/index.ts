@@ -5,6 +5,7 @@ export { CANARY_DEFAULTS, type Canary, type CanaryOptions } from '../sql/canary.
 export { NeedsPrimaryError } from '../sql/needs-primary-error.js'
 export { RolledBackError } from '../sql/session.js'
 export type { QueryOptions, TransactionOptions } from '../sql/session-options.js'
+export type { RoutingOptions } from '../sql/with-options/routing-options.js'
 export { NoSessionError, type WritesWithoutSession } from '../sql/writes-without-session.js'
 export type {
   AuthorityFunction,

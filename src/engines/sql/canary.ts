@@ -21,7 +21,7 @@ import type { Clock, Timer } from '../../core/support/clock.js'
 import { inBackground } from '../../core/support/in-background.js'
 import { FLAG, number } from '../../core/support/kinds.js'
 import { checkOptions, type Kinds, withDefaults } from '../../core/support/options.js'
-import type { QueryOptions } from './query-options.js'
+import type { QueryOptions } from './session-options.js'
 import { tableName } from './table-name.js'
 
 export interface CanaryOptions {

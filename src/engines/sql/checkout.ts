@@ -43,6 +43,8 @@ import { type CallersOptions, type QueryOptions, WAIT_SIGNAL } from './query-opt
 import type { Input, SqlTypes, Values } from './sql-types.js'
 import { StatementQueue } from './statement-queue.js'
 import { NO_OPTIONS, type SqlStatements } from './statements.js'
+import { optionsInTransaction } from './with-options/in-transaction.js'
+import { callFor, type OptionsCall } from './with-options/options-call.js'
 
 export interface SqlCheckoutOptions<T extends SqlTypes> {
   readonly statements: SqlStatements<T>
@@ -75,6 +77,8 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   #release: 'released' | 'discarded' | undefined
   /** The error with which {@link holdConnection} has last failed. */
   #connectError: unknown
+  /** The call of `db.withOptions()` that has begun the open transaction. */
+  #begunIn: OptionsCall | undefined
 
   constructor(options: SqlCheckoutOptions<T>) {
     this.#options = options
@@ -275,15 +279,16 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     if (!onPrimary) return this.statements.readyFor(scope, text, options, onPrimary === false)
 
     // Nothing is left to route, but the session's write policy could fail a read that is not known to be one.
-    const writePolicy = sessionOf(scope)?.writePolicy
+    const writePolicy = options?.writePolicy ?? sessionOf(scope)?.writePolicy
     const hasPolicy = writePolicy !== undefined && writePolicy !== COMMITTED
-    return this.statements.readyFor('primary', text, hasPolicy ? { writePolicy, ...options } : options)
+    return this.statements.readyFor('primary', text, hasPolicy ? { ...options, writePolicy } : options)
   }
 
   /** Runs the statement at the head of the client's queue. It may also throw. `isRetry`: see {@link beginAgain}. */
-  protected runNow(input: Input<T>, values: Values<T>, options: QueryOptions, isRetry = false): Running<T> {
+  protected runNow(input: Input<T>, values: Values<T>, own: QueryOptions, isRetry = false): Running<T> {
     const text = this.statements.textOf(input)
     const scope = this.#options.scope(text)
+    const options = this.#optionsFor(scope, text, own)
 
     const classifyAndRun = () => {
       this.queue.throwIfAborted()
@@ -299,9 +304,10 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   protected async stream(text: string | undefined, work: StreamWork<T, C>): Promise<unknown> {
     const scope = this.#options.scope(text)
     try {
-      const ready = this.#whenReady(scope, text, NO_OPTIONS)
+      const options = this.#optionsFor(scope, text, NO_OPTIONS)
+      const ready = this.#whenReady(scope, text, options)
       if (ready !== undefined) await ready
-      return await runStream(this, scope, text, work)
+      return await runStream(this, { scope, text, options }, work)
     } catch (error) {
       return await this.#fail(text ?? '', NO_OPTIONS, error)
     }
@@ -337,6 +343,21 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     if (transactionAfter === 'open') return true
     // On a server, a cancel request ends only one statement, but it never finds a SET waiting.
     return this.queue.isCancelled ? kind === 'session' || leavesState : error === this.#connectError
+  }
+
+  /** Adds the options of `db.withOptions()`. Call it at the statement's turn, which runs in the async context of its caller. */
+  #optionsFor(scope: Scope, text: string | undefined, own: QueryOptions): QueryOptions {
+    const call = callFor(scope)
+    if (call === undefined && this.#begunIn === undefined) return own
+
+    if (!this.inTransaction) {
+      this.#begunIn = call
+      return call?.addTo(own) ?? own
+    }
+
+    const { kind } = this.statements.classify(text).statement
+    const routed = this.#connection.transaction.reads.outcome
+    return optionsInTransaction(own, { kind, call, begunIn: this.#begunIn, routed }, this.statements.executor.log)
   }
 
   #factsOf(input: Input<T>): SqlStatement {

@@ -14,6 +14,8 @@ import { systemClock } from '../../core/support/clock.js'
 import { ConfigurationError } from '../../core/support/errors.js'
 import { inBackground } from '../../core/support/in-background.js'
 import { keepAliveFor } from '../../core/support/keep-alive.js'
+import { CALLBACK } from '../../core/support/kinds.js'
+import { checkOptions } from '../../core/support/options.js'
 import type { TokenCodec } from '../../core/token/codec.js'
 import { isTokenless } from '../../core/token/history.js'
 import { BluebirdWatch } from './bluebird-watch.js'
@@ -27,6 +29,8 @@ import { Opening } from './opening.js'
 import { type SqlSessionContext, started } from './session.js'
 import { type QueryOptions, statementOptions } from './session-options.js'
 import type { Input, Values } from './sql-types.js'
+import { OptionsCalls } from './with-options/options-calls.js'
+import { ROUTING_OPTIONS, type RoutingOptions } from './with-options/routing-options.js'
 import { WriteGuard } from './writes-without-session.js'
 
 /**
@@ -99,6 +103,7 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
    */
   readonly background: SqlBackground<T['pool']>
   readonly #scope = new AsyncLocalStorage<T['session'] | 'background'>()
+  readonly #optionsCalls = new OptionsCalls(() => this.#database.executor.context)
   readonly #bluebird = new BluebirdWatch(() => this.#database.log)
   readonly #canaries = new Canaries()
   readonly #nodes = () => this.#database.nodes
@@ -129,9 +134,9 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
       run: work => this.#scope.run('background', () => started(work())),
     }
     this.eventual = {
-      pool: this.#createPool({ scope: () => 'eventual' }),
+      pool: this.#createPool({ scope: () => this.#eventualScope() }),
       query: (input: Input<T>, values?: Values<T>, options?: QueryOptions) =>
-        this.#statements.run('eventual', input, values, statementOptions(options)),
+        this.#statements.run(this.#eventualScope(), input, values, statementOptions(options)),
     }
   }
 
@@ -161,6 +166,7 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
       statements,
       checkOut: scope => dialect.checkOut({ statements, scope: () => scope }),
       createPool: scope => this.#createPool({ scope: () => scope }),
+      optionsCalls: this.#optionsCalls,
       runInScope: (session, work) => this.#scope.run(session as T['session'], work),
     })
     this.#writeGuard = new WriteGuard(
@@ -173,6 +179,11 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
   get #withoutSession(): Scope {
     const { guarantee } = this.#config
     return isTokenless(guarantee) ? guarantee : 'primary'
+  }
+
+  #eventualScope(): Scope {
+    this.#optionsCalls.noteUnaffected()
+    return 'eventual'
   }
 
   /** A pool whose statements belong to the current session. */
@@ -218,6 +229,34 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
       this.#bluebird.onSession()
     }
     return session
+  }
+
+  /**
+   * Runs `work` with options for the statements that it sends through `db.pool`, an ORM or the current session, and returns its
+   * result. If `work` returns an ORM's lazy query, this starts the query and returns its promise.
+   *
+   * ```ts
+   * await db.withOptions({ guarantee: 'latest' }, () => db.pool.query('SELECT * FROM photos')) // MySQL: db.pool.promise()
+   * ```
+   *
+   * The statements stay in the current session. Outside of a session it opens one, whose reads are as fresh as before unless
+   * an option says otherwise. Inner options override outer ones, and work that outlives `work` loses those that weaken it.
+   *
+   * Throws {@link ConfigurationError} for an invalid option. Inside an open transaction only `scope` can change: any other
+   * option fails the statement or is logged, so call this around the whole transaction.
+   */
+  withOptions<R>(options: RoutingOptions, work: () => R): R {
+    checkOptions('withOptions()', options, ROUTING_OPTIONS)
+    checkOptions('withOptions()', { work }, { work: CALLBACK }, 'work')
+
+    const start = () => started(work())
+    const current = this.currentSession
+    if (current !== undefined) return this.#optionsCalls.run(options, start, current)
+
+    // A new session has no token, so with `read-your-writes` it would accept a replica at any lag.
+    const replacesPrimary = this.#withoutSession === 'primary'
+    const opened = this.session(undefined, replacesPrimary ? { guarantee: 'latest' } : {})
+    return this.#scope.run(opened, () => this.#optionsCalls.run(options, start, opened, { replacesPrimary }))
   }
 
   /** Resolves once every server has responded or failed. Rejects if Tidemark cannot start: see {@link Tidemark.open}. */
@@ -433,6 +472,7 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
       expectReopening: () => {
         this.#mayReopen = true
         unusedScopes.register(this, this.#scope)
+        unusedScopes.register(this, this.#optionsCalls.storage)
       },
     }
   }
@@ -489,7 +529,7 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
     await Promise.all([this.beforeShutDown(), this.#canaries.close(), isRemoteRegion || opening.close()])
     await database.close()
     // On Node 20 an AsyncLocalStorage that is not disabled slows down every promise of the process.
-    if (!this.#mayReopen) this.#scope.disable()
+    if (!this.#mayReopen) for (const storage of [this.#scope, this.#optionsCalls.storage]) storage.disable()
   }
 }
 

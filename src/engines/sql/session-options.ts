@@ -4,6 +4,8 @@ import { checkOptions, type Kinds } from '../../core/support/options.js'
 import type { QueryOptions as StatementOptions } from './query-options.js'
 
 export interface QueryOptions extends StatementOptions {
+  /** With `latest`, the read sees every commit that was acknowledged before it began. Default: the session's guarantee. */
+  readonly guarantee?: 'latest' | undefined
   /** The timeout of the call, in milliseconds. It can be combined with `signal`. Default: no limit. */
   readonly timeoutMs?: number | undefined
 }

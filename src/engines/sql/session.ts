@@ -15,6 +15,8 @@ import {
 } from './session-options.js'
 import type { Input, SqlTypes, Values } from './sql-types.js'
 import type { SqlStatements } from './statements.js'
+import { type OptionsCall, optionsFor } from './with-options/options-call.js'
+import type { OptionsCalls } from './with-options/options-calls.js'
 
 export interface SessionTypes extends SqlTypes {
   /** The driver's pool. */
@@ -52,6 +54,8 @@ export type SessionClient<T extends SqlTypes> = Pick<
 /** The parts of a database that its sessions use. */
 export interface SqlSessionContext<T extends SessionTypes> extends SessionContext {
   readonly statements: Pick<SqlStatements<T>, 'run' | 'executor'>
+  /** @internal */
+  readonly optionsCalls: OptionsCalls
   checkOut(scope: Scope): SessionClient<T>
   createPool(scope: Scope): T['pool']
   runInScope<R>(session: Session, work: () => R): R
@@ -76,7 +80,12 @@ export abstract class SqlSession<T extends SessionTypes> extends Session {
   protected abstract isRolledBack(result: T['result']): boolean
 
   protected send(input: Input<T>, values: Values<T>, options: QueryOptions | undefined): Promise<T['result']> {
-    return this.#context.statements.run(this, input, values, statementOptions(options))
+    return this.#context.statements.run(this, input, values, optionsFor(this, statementOptions(options)))
+  }
+
+  /** @internal The call of `db.withOptions()` that applies to this session's statements in the present async context. */
+  get optionsCall(): OptionsCall | undefined {
+    return this.#context.optionsCalls.find(this)
   }
 
   /** A drop-in pool whose statements always belong to this session, regardless of the async context. */
@@ -108,10 +117,15 @@ export abstract class SqlSession<T extends SessionTypes> extends Session {
     checkOptions('transaction()', options, TRANSACTION_OPTIONS)
     const query = withDeadline(options)
     const client = this.#context.checkOut(this)
+    const outerScope = this.optionsCall?.options.scope
     const transaction: SqlTransaction<T> = {
       query: (input, values, own) => {
         if (own !== undefined) checkOptions('query() of a transaction', own, STEP_OPTIONS)
-        return client.run(input, values, own === undefined ? query : { ...query, ...own })
+
+        // A `withOptions()` inside `work` overrides the transaction's scope.
+        const scope = this.optionsCall?.options.scope
+        const inherited = scope === undefined || scope === outerScope ? query : { ...query, scope }
+        return client.run(input, values, own === undefined ? inherited : { ...inherited, ...own })
       },
       put: (key, value) => {
         client.keepWhenCommitted(this, key, rowsOf(value))

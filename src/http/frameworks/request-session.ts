@@ -46,11 +46,12 @@ export function requireSession<S extends HttpSession>(db: HttpDatabase<S>, reque
   )
 }
 
-/** For a request that passes the middleware again: applies that mount's `user` and `guarantee`, and returns the session. */
+/** For a request that passes the middleware again: applies that mount's `user`, `guarantee` and `ladder` to its session. */
 export function mountAgain<S extends HttpSession>(exchange: Exchange<S>, options: ExchangeOptions, user: UserId): S {
   const { session } = exchange
   void session.identify(user)
   if (options.guarantee !== undefined) session.choose(options.guarantee, 'in-request')
+  if (options.ladder !== undefined) Object.assign(session, { ladder: options.ladder })
   exchange.expectsUser ||= 'user' in options
   return session
 }

@@ -6,6 +6,7 @@ import { FairQueue, type Leave } from '../../../core/fairness/fair-queue.js'
 import { MAX_TIMER_MS } from '../../../core/support/kinds.js'
 import { type Callback, callBack } from '../../sql/callback.js'
 import type { PoolParts } from '../../sql/dialect.js'
+import { optionsFor } from '../../sql/with-options/options-call.js'
 import { timedOut } from '../connections/connections.js'
 import type { MysqlNode } from '../connections/mysql-node.js'
 import type { Driver } from '../driver/driver.js'
@@ -140,11 +141,12 @@ export class RoutedPool extends EventEmitter {
     try {
       if (this.#ended !== undefined) throw closed()
       const own = scope(request.sql)
+      const options = optionsFor(own)
       const turn = this.#turn()
-      if (turn === undefined) return statements.run(own, request, undefined)
+      if (turn === undefined) return statements.run(own, request, undefined, options)
       return turn.then(leave =>
         Promise.resolve()
-          .then(() => statements.run(own, request, undefined))
+          .then(() => statements.run(own, request, undefined, options))
           .finally(leave),
       )
     } catch (error) {

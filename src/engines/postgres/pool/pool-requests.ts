@@ -6,6 +6,7 @@ import type { Timer } from '../../../core/support/clock.js'
 import { type Callback, callBack } from '../../sql/callback.js'
 import { inThisContext } from '../../sql/callers-context.js'
 import type { PoolParts } from '../../sql/dialect.js'
+import { optionsFor } from '../../sql/with-options/options-call.js'
 import { type Loan, lendClient } from '../connections/lent-client.js'
 import type { PostgresNode } from '../connections/postgres-node.js'
 import { type Driver, type QueryInput, setPipelined, statementText } from '../driver/driver.js'
@@ -112,20 +113,23 @@ export class PoolRequests {
         throw new TypeError('Passing a function as the first parameter to pool.query is not supported')
       if (input == null) throw new TypeError('Client was passed a null or undefined query')
       if (this.#pool.ending) throw poolEnded()
-      const { statements, scope } = this.#options
       const bound = values ?? (input as pg.QueryConfig).values
       if (this.#mustCheckOut) return this.#runOnClient(input, bound)
-      return this.#keepsOrder ? this.#runInTurn(input, bound) : statements.run(scope(statementText(input)), input, bound)
+      return this.#keepsOrder ? this.#runInTurn(input, bound) : this.#send(input, bound)
     } catch (error) {
       return Promise.reject(error)
     }
   }
 
+  #send(input: QueryInput, bound: readonly unknown[] | undefined): Promise<pg.QueryResult> {
+    const scope = this.#options.scope(statementText(input))
+    return this.#options.statements.run(scope, input, bound, optionsFor(scope))
+  }
+
   async #runInTurn(input: QueryInput, bound: readonly unknown[] | undefined): Promise<pg.QueryResult> {
-    const { statements, scope } = this.#options
     const leave = this.#enterNow() ?? (await this.#waitForTurn())
     try {
-      return await statements.run(scope(statementText(input)), input, bound)
+      return await this.#send(input, bound)
     } finally {
       leave()
     }

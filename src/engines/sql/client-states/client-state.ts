@@ -1,5 +1,6 @@
 /** What a checked-out client and its states know of each other. `../checkout.ts` lists the states and their transitions. */
 import type { Scope } from '../../../core/execution/execution-context.js'
+import type { ScopeId } from '../../../core/token/scope.js'
 import type { ClientStatement, SqlHeldConnection, StatementResult } from '../held-connection.js'
 import type { PlainTransaction } from '../plain-transaction.js'
 import type { CallersOptions, QueryOptions } from '../query-options.js'
@@ -13,7 +14,7 @@ export type Running<T extends SqlTypes> = Promise<StatementResult<T['result']>>
 export type StreamStatement<T extends SqlTypes> = () => ClientStatement<T>
 
 /** Where a client needs a connection. `readOnly`: on any server that has the session's writes. Otherwise on the primary. */
-export type HoldOptions = QueryOptions & { readonly readOnly?: boolean }
+export type HoldOptions = QueryOptions & { readonly readOnly?: boolean; readonly scopes?: readonly ScopeId[] | undefined }
 
 export interface ClientState<T extends SqlTypes> {
   /** Whether the client would go on after the loss of its connection. */

@@ -2,6 +2,7 @@
 import type { Scope } from '../../../core/execution/execution-context.js'
 import type { Reroute } from '../../../core/routing/reroute.js'
 import type { SqlHeldConnection } from '../held-connection.js'
+import type { QueryOptions } from '../query-options.js'
 import type { SqlTypes } from '../sql-types.js'
 import type { Client, StreamStatement } from './client-state.js'
 import { OnReplica } from './on-replica.js'
@@ -17,14 +18,19 @@ export type StreamWork<T extends SqlTypes, C> = (
   willRetry: (error: unknown) => boolean,
 ) => Promise<unknown>
 
+interface StreamRequest {
+  readonly scope: Scope
+  readonly text: string | undefined
+  readonly options: QueryOptions
+}
+
 /** Resolves at the stream's end, to the error that it got, if any. */
 export async function runStream<T extends SqlTypes, C extends SqlHeldConnection<T>>(
   client: Client<T, C>,
-  scope: Scope,
-  text: string | undefined,
+  request: StreamRequest,
   work: StreamWork<T, C>,
 ): Promise<unknown> {
-  const statement = streamStatement(client, scope, text)
+  const statement = streamStatement(client, request)
   await client.state.prepareStream(statement)
   client.state.keepConnection?.()
 
@@ -36,7 +42,7 @@ export async function runStream<T extends SqlTypes, C extends SqlHeldConnection<
  * Classifies the text once per connection. A classification expires with the catalog's last check, so a second one could
  * refuse the replica that the first has chosen.
  */
-function streamStatement<T extends SqlTypes>(client: Client<T>, scope: Scope, text: string | undefined): StreamStatement<T> {
+function streamStatement<T extends SqlTypes>(client: Client<T>, { scope, text, options }: StreamRequest): StreamStatement<T> {
   let last: { readonly on: SqlHeldConnection<T> | undefined; readonly classified: T['classified'] } | undefined
 
   return () => {
@@ -44,7 +50,7 @@ function streamStatement<T extends SqlTypes>(client: Client<T>, scope: Scope, te
     if (last === undefined || last.on !== on) {
       last = { on, classified: client.statements.classify(text, undefined, on?.transaction.kept) }
     }
-    return { input: text ?? '', values: undefined, classified: last.classified, scope, options: {} }
+    return { input: text ?? '', values: undefined, classified: last.classified, scope, options }
   }
 }
 

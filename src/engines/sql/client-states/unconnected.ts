@@ -37,9 +37,10 @@ export class Unconnected<T extends SqlTypes> implements ClientState<T> {
 
   async prepareStream(statement: StreamStatement<T>): Promise<void> {
     const client = this.#client
-    const { classified, scope } = statement()
+    const { classified, scope, options } = statement()
     if (runsAnywhere(classified) && classified.standby) {
-      await client.holdConnection(scope, { readOnly: true, on: classified.statement.hint })
+      const scopes = options.scope === undefined ? undefined : client.statements.scopesOf(classified, options)
+      await client.holdConnection(scope, { ...options, scopes, readOnly: true, on: classified.statement.hint })
     }
 
     // On this connection a name may mean another object than expected.
