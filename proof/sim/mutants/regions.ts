@@ -3,7 +3,7 @@ import type { Mutant } from './mutant.js'
 
 const EXECUTOR = 'src/core/database/executor.js'
 const TABLE = 'src/engines/simulated/region-table.js'
-const ARRIVING = 'const arriving = session && regions?.before(session);'
+const ARRIVING = 'const arriving = session && regions?.before(session, !mayWrite);'
 const focus = { regions: true }
 
 export const REGION_MUTANTS: readonly Mutant[] = [
@@ -51,7 +51,11 @@ export const REGION_MUTANTS: readonly Mutant[] = [
     name: 'write-abroad-not-fenced',
     breaks: "a write does not wait for its user's writes in other regions",
     edits: [
-      { file: EXECUTOR, find: ARRIVING, replace: 'const arriving = mayWrite ? undefined : session && regions?.before(session);' },
+      {
+        file: EXECUTOR,
+        find: ARRIVING,
+        replace: 'const arriving = mayWrite ? undefined : session && regions?.before(session, true);',
+      },
     ],
     focus,
   },

@@ -182,7 +182,8 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
       return this.#whenReady(session, options.signal, () => this.read(scope, options, send, true))
     }
     const needs = needsOf(scope, options)
-    if (needs.primary !== 'only') return this.#reads.run({ session, needs, options, send })
+    const isUncounted = session?.served.isUncounted === true || options.isUncounted === true
+    if (needs.primary !== 'only') return this.#reads.run({ session, needs, options, send, isUncounted })
     const { signal, onServed, bookmark, isStream } = options
     return this.write(scope, { isRead: true, needs, signal, onServed, bookmark, isStream }, asWrite(send))
   }
@@ -387,7 +388,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     if (session !== undefined && !this.#admission.admitsAtOnce(session)) return this.#admission.admit(session, signal, anew)
     const waiting = this.context.watched()
     if (waiting !== undefined) return untilAborted(waiting, signal).then(anew)
-    const arriving = session && regions?.before(session)
+    const arriving = session && regions?.before(session, !mayWrite)
     if (session !== undefined && mayWrite) session.causal.lacksEarlier = session.causal.lacksAbroad
     // Only with several regions.
     const again = (error: unknown) => {

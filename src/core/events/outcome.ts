@@ -42,8 +42,8 @@ export interface Outcome {
   /** Why the primary served the read, even if it could never have run elsewhere. `undefined` if another server served it. */
   readonly reason?: PrimaryReason | undefined
   /**
-   * The result of waiting for a replica, or `undefined` if the read did not have to wait. `skipped` means that no replica
-   * was expected to catch up in time.
+   * The result of waiting for a replica or for another region's writes, or `undefined` if the read did not have to wait.
+   * `skipped` means that no server was expected to catch up in time.
    */
   readonly wait: 'succeeded' | 'timed-out' | 'skipped' | undefined
   /** How long the read waited for replication, in milliseconds. */
@@ -55,7 +55,7 @@ export interface Outcome {
    * - a rung of your ladder that gives a weaker guarantee served the read
    * - the middleware required the latest commits, but there was no primary
    * - one of the session's writes may be lost (see `possiblyLost`, which is not set in a transaction that may write)
-   * - one of the session's writes has not arrived from another region (`fallback` is `other-region`)
+   * - one of the session's writes may not have arrived from another region (`fallback` is `other-region`)
    */
   readonly guarantee: Guarantee | 'eventual'
   /** Whether a failover may have lost one of the session's writes. */

@@ -82,7 +82,7 @@ export async function readOwn<R>(
 
   const { result, outcome } = served
   // Each read publishes one event, also one that has waited for another read's load.
-  if (!loaded && !session.quiet) publish('tidemark:read', () => ({ db: cluster.name, ...outcome }))
+  if (!loaded && !session.quiet && !session.served.isUncounted) publish('tidemark:read', () => ({ db: cluster.name, ...outcome }))
   session.lastOutcome = outcome
   session.served.readFrom(undefined)
   return own.withRows(copied(own.rowsOf(result)), result)

@@ -60,13 +60,15 @@ export function noteRead(read: PrimaryRead, position: Position | undefined, clus
 
   const outcome = withPrecaution(outcomeOnPrimary(read, possiblyLost), needs.reason)
   if (session !== undefined) session.lastOutcome = outcome
-  if (session?.quiet !== true) publish('tidemark:read', () => ({ db: cluster.name, ...outcome }))
+  const isCounted = !session?.quiet && !session?.served.isUncounted
+  if (isCounted) publish('tidemark:read', () => ({ db: cluster.name, ...outcome }))
   return outcome
 }
 
 function outcomeOnPrimary(read: PrimaryRead, possiblyLost: boolean): Outcome {
   const { needs, node, fence, reroutes } = read
   const fallback = read.fallback ?? (reroutes ? 'needs-primary' : undefined)
+  const regionWait = read.session?.served.takeRegionWait()
 
   return {
     node: node.id,
@@ -74,8 +76,8 @@ function outcomeOnPrimary(read: PrimaryRead, possiblyLost: boolean): Outcome {
     fallback: fence.lacksAbroad ? 'other-region' : fallback,
     // No other reason's remedy would move such a read to a replica.
     reason: needs.reason === 'may-write' ? 'may-write' : (read.reason ?? primaryReasonFor(fallback)),
-    wait: undefined,
-    waitedMs: 0,
+    wait: regionWait?.wait,
+    waitedMs: regionWait?.waitedMs ?? 0,
     guarantee: possiblyLost || fence.lacksAbroad ? 'eventual' : needs.guarantee,
     possiblyLost,
     stalenessMs: 0,

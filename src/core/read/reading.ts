@@ -182,6 +182,9 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
 
   #beginWalk(fence: Fence): Walk {
     this.#walk = this.#order.beginWalk(fence, this.#cached)
+    const regionWait = this.#read.session?.served.takeRegionWait()
+    if (regionWait !== undefined) Object.assign(this.#walk, regionWait)
+
     this.#failures.prepare(this.#walk)
     if (this.#parts.context.useReplicas === false) this.#order.predict(this.#walk)
     return this.#walk

@@ -33,7 +33,7 @@ async function readWith(
   const reading = readSoonest({
     session,
     signal: undefined,
-    clock,
+    context: { clock, regions: { before: () => undefined, isUnsure: () => false, lacks: () => true } },
     elsewhere: [other],
     here: async own => {
       // It finds the session's write lost.

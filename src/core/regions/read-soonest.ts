@@ -1,17 +1,29 @@
 /**
- * Serves a read of a user who has just written in another region. The read runs in both regions at the same time. In
- * this region it first waits until the write has arrived. The first answer counts.
+ * Serves a read of a user whose write in another region may not have arrived here. The best available answer counts:
  *
- * The read in this region uses a copy of the session (a fork). It may find that the write is lost, although the other
- * region has it. If the other region answers first, the session must not forget the write.
+ * 1. The first answer of a region that has everything that the session must see. Only this one has the guarantee.
+ * 2. If a *known* write is missing here, the answer of a region that has all known writes.
+ * 3. The answer of this region.
+ *
+ * **Why the second kind exists.** After her cookies have expired, Ann may have written anywhere, so her session needs the
+ * present position of every region. While replication stands still, no region has all of those. Her home region still
+ * has the photo that her token names.
+ *
+ * **Why it says `eventual`.** A remote primary clears an uncertain token with its own position, and so reports the
+ * guarantee. That proves nothing about unknown writes in this region or a third one.
  */
+import { publish } from '../events/events.js'
+import type { Outcome } from '../events/outcome.js'
 import type { Session } from '../session/session.js'
 import type { Clock } from '../support/clock.js'
 import { settleWithin } from '../support/settle-within.js'
-import type { OtherRegion } from './regions.js'
+import { untilAborted } from '../support/until-aborted.js'
+import { type History, includesHistory } from '../token/history.js'
+import { failedWaitsOf, shareFailedWaits } from './failed-waits.js'
+import { knownHistory, type OtherRegion, type Regions } from './regions.js'
 
 /**
- * How long this region's answer is held back if it may lack the user's write. Another region may still give a complete
+ * How long this region's answer is held back if it may lack the user's write. Another region may still give a better
  * answer, and may have to open a connection first: up to ten round trips, of up to 400 ms each. Milliseconds.
  */
 const ELSEWHERE_MS = 5_000
@@ -19,7 +31,10 @@ const ELSEWHERE_MS = 5_000
 interface TravellersRead<R> {
   readonly session: Session & { fork(): Session }
   readonly signal: AbortSignal | undefined
-  readonly clock: Clock
+  readonly context: {
+    readonly clock: Clock
+    readonly regions?: Pick<Regions, 'before' | 'isUnsure' | 'lacks'> | undefined
+  }
   /** The regions that may have the write. */
   readonly elsewhere: readonly OtherRegion[]
   /** Reads in this region. */
@@ -28,56 +43,142 @@ interface TravellersRead<R> {
   readonly there: (own: Session, signal: AbortSignal) => Promise<R>
 }
 
-export async function readSoonest<R>({ session, signal: ended, clock, elsewhere, here, there }: TravellersRead<R>): Promise<R> {
-  const { user, guarantee, ladder, quiet } = session
-  const isAnswered = new AbortController()
-  const signal = ended === undefined ? isAnswered.signal : AbortSignal.any([ended, isAnswered.signal])
-  const token = session.token()
-  const readIn = async (other: OtherRegion) => {
+/** One region's answer. Calling it records the read in the session and the statistics, so only the winner is called. */
+type Answer<R> = () => R
+
+export async function readSoonest<R>(read: TravellersRead<R>): Promise<R> {
+  // The token store may know of more writes.
+  const lookup = read.session.startLookup()
+  if (lookup !== undefined) await untilAborted(lookup, read.signal)
+
+  return new ReadInRegions(read).run()
+}
+
+class ReadInRegions<R> {
+  readonly #read: TravellersRead<R>
+  readonly #regions: NonNullable<TravellersRead<R>['context']['regions']>
+  readonly #answered = new AbortController()
+  readonly #signal: AbortSignal
+  readonly #startedAt: number
+  /** Everything that the read must see, including precautions. */
+  readonly #required: History
+  readonly #known: History
+
+  constructor(read: TravellersRead<R>) {
+    const { session, signal, context } = read
+    this.#read = read
+    this.#regions = context.regions!
+    this.#signal = signal === undefined ? this.#answered.signal : AbortSignal.any([signal, this.#answered.signal])
+    this.#startedAt = context.clock.now()
+    this.#required = session.causal.withExpired(session.history)
+    this.#known = knownHistory(session)
+  }
+
+  async run(): Promise<R> {
+    const isProvableElsewhere = !this.#required.uncertain && !this.#regions.isUnsure(this.#read.session)
+    try {
+      return await (isProvableElsewhere ? this.#race() : this.#waitHereFirst())
+    } finally {
+      this.#answered.abort()
+    }
+  }
+
+  /** Chooses the region before it reads, because a read here would add this primary's position to the session. */
+  async #waitHereFirst(): Promise<R> {
+    const { session, here } = this.#read
+    const arriving = this.#regions.before(session, true)
+    const goOn = arriving && (await untilAborted(arriving, this.#signal))
+    goOn?.()
+
+    const lacksKnown = session.causal.lacksAbroad && this.#regions.lacks(this.#known)
+    const answer = lacksKnown ? await this.#inTime(this.#askOthers('known')) : undefined
+    return answer === undefined ? here(session, this.#signal) : answer()
+  }
+
+  /**
+   * Reads in all regions at the same time. The read here uses a fork, because it may find that a write is lost although
+   * another region has it. If that region answers first, the session must not forget the write.
+   */
+  async #race(): Promise<R> {
+    const { session, here } = this.#read
+    // Only this region has its latest commits. So a POST asks the others only if its user's write does not arrive.
+    const complete = session.needsOf().guarantee === 'latest' ? undefined : this.#askOthers('required')
+
+    const fork = session.fork()
+    const before = fork.history
+    fork.served.isUncounted = true
+    const answerHere = (result: R) => () => {
+      session.causal.reconcile(fork, before)
+      this.#count(fork.lastOutcome)
+      return result
+    }
+    const atHome = here(fork, this.#signal).then(
+      async result => (fork.causal.lacksAbroad && (await this.#betterAnswer(complete))) || answerHere(result),
+      error => () => {
+        // The error may report a lost write, which happens only once.
+        session.causal.reconcile(fork, before)
+        throw error
+      },
+    )
+
+    const answer = await Promise.any(complete === undefined ? [atHome] : [atHome, complete])
+    return answer()
+  }
+
+  /** For a read that lacks something here. `undefined`: no other region does better. */
+  async #betterAnswer(complete = this.#askOthers('required')): Promise<Answer<R> | undefined> {
+    const hasPrecautions = !includesHistory(this.#known, this.#required)
+    const mayHelp = hasPrecautions && this.#regions.lacks(this.#known)
+    const answer = await this.#inTime(mayHelp ? complete.catch(() => this.#askOthers('known')) : complete)
+
+    if (!this.#signal.aborted) failedWaitsOf(this.#read.session).staysHere = answer === undefined
+    return answer
+  }
+
+  async #inTime(answer: Promise<Answer<R>>): Promise<Answer<R> | undefined> {
+    const settled = await settleWithin(this.#read.context.clock, ELSEWHERE_MS, () => answer, { signal: this.#signal })
+    return 'value' in settled ? settled.value : undefined
+  }
+
+  /** Rejects unless some other region has that part of the session's history. */
+  #askOthers(part: 'required' | 'known'): Promise<Answer<R>> {
+    return Promise.any(this.#read.elsewhere.map(other => this.#ask(other, part)))
+  }
+
+  async #ask(other: OtherRegion, part: 'required' | 'known'): Promise<Answer<R>> {
+    const { session, there, context } = this.#read
+    const { user, guarantee, ladder, quiet } = session
+    const waitedHereMs = context.clock.now() - this.#startedAt
+
     await other.whenPolled()
     if (!other.isReachable) throw new Error('this region does not respond')
+
+    const token = session.clientToken(part === 'known' ? this.#known : this.#required)
     const own = other.session(token, { user, guarantee, ladder, quiet })
-    const result = await there(own, signal)
-    if (own.lastOutcome?.guarantee !== guarantee) throw new Error('this answer may be incomplete')
+    own.served.isUncounted = true
+    shareFailedWaits(session, own)
+
+    const result = await there(own, this.#signal)
+    const outcome = own.lastOutcome
+    if (outcome?.guarantee !== guarantee) throw new Error('this answer may be incomplete')
+
     return () => {
       session.merge(own)
-      session.lastOutcome = own.lastOutcome
+      // No position of this region describes these rows, so no cache may keep them.
+      session.served.readFrom(undefined)
+      this.#count({
+        ...outcome,
+        wait: session.served.takeRegionWait()?.wait ?? outcome.wait,
+        waitedMs: outcome.waitedMs + Math.floor(waitedHereMs),
+        ...(part === 'known' && { guarantee: 'eventual', fallback: 'other-region' }),
+      })
       return result
     }
   }
-  // Only this region has its latest commits. So a POST asks the others only if its user's write does not arrive.
-  const prefersHere = session.needsOf().guarantee === 'latest'
-  const answers = prefersHere ? [] : elsewhere.map(readIn)
-  const fork = session.fork()
-  const before = fork.history
-  const atHome = here(fork, signal).then(async result => {
-    // This region lacks something, and another one may still show it.
-    if (fork.causal.lacksAbroad) {
-      const other = await settleWithin(clock, ELSEWHERE_MS, () => Promise.any(prefersHere ? elsewhere.map(readIn) : answers))
-      if ('value' in other) return other.value
-    }
-    return () => {
-      session.causal.reconcile(fork, before)
-      session.lastOutcome = fork.lastOutcome
-      return result
-    }
-  })
-  try {
-    return await new Promise<R>((resolve, reject) => {
-      const accept = (take: () => R) => {
-        if (isAnswered.signal.aborted) return
-        isAnswered.abort()
-        resolve(take())
-      }
-      atHome.then(accept, error => {
-        // The error may tell of a lost write, which is told once.
-        if (!isAnswered.signal.aborted) session.causal.reconcile(fork, before)
-        reject(error)
-      })
-      // If another region cannot answer, the answer from here counts.
-      for (const answer of answers) answer.then(accept, () => {})
-    })
-  } finally {
-    isAnswered.abort()
+
+  #count(outcome: Outcome | undefined): void {
+    const { session } = this.#read
+    session.lastOutcome = outcome
+    if (outcome !== undefined && !session.quiet) publish('tidemark:read', () => ({ db: session.db, ...outcome }))
   }
 }

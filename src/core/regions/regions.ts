@@ -10,7 +10,7 @@
  *
  * **If it does not arrive,** because the other region cannot be reached or replication stands still, the request goes
  * on without it. As long as that lasts, the outcome of a read and `session.lastWrite` say so. The token keeps the
- * position.
+ * position. The request does not wait for that region again (`failed-waits.ts`).
  *
  * **Example.** Ann writes in Europe at LSN 90, and reads in America. Her write arrives there at LSN 500, so her fence is 500.
  *
@@ -36,10 +36,12 @@ import type { OperatorLog } from '../events/operator-log.js'
 import { Position, type PositionEntry } from '../position/position.js'
 import { splitTimeline } from '../position/timeline.js'
 import { type HeardFromRemote, SOMEWHERE } from '../session/causal-history.js'
+import type { RegionWait } from '../session/served-reads.js'
 import type { Session, SessionOptions, Tokens } from '../session/session.js'
 import type { Clock } from '../support/clock.js'
-import { allWrites, EMPTY_HISTORY, type History, someTimeline } from '../token/history.js'
+import { allWrites, EMPTY_HISTORY, type History, mapHistory, someTimeline } from '../token/history.js'
 import { Arrivals } from './arrivals.js'
+import { failedWaitsOf } from './failed-waits.js'
 import { OwnLog } from './own-log.js'
 import type { RegionRows } from './region-rows.js'
 
@@ -132,14 +134,14 @@ export class Regions {
   /**
    * Waits for a session's writes from other regions. Call it before each request. Returns `undefined` when the request
    * need not wait, which is the normal case. Otherwise the promise resolves to a function, which the caller must call
-   * when the request runs in this region. Never rejects.
+   * when the request runs in this region. Never rejects. `isRead`: the outcome of the next read reports the wait.
    */
-  before(session: Session): Promise<GoOn> | undefined {
+  before(session: Session, isRead = false): Promise<GoOn> | undefined {
     const lookup = session.startLookup()
     // The token store may know of more writes.
-    if (lookup !== undefined) return lookup.then(async () => (await this.before(session)) ?? (() => true))
+    if (lookup !== undefined) return lookup.then(async () => (await this.before(session, isRead)) ?? (() => true))
     const missing = this.#missing(session)
-    return missing && this.#arrive(session, missing)
+    return missing && this.#arrive(session, missing, isRead)
   }
 
   /** Whether {@link before} would wait. */
@@ -153,11 +155,29 @@ export class Regions {
    */
   elsewhere(session: Session): readonly OtherRegion[] {
     const missing = this.#missing(session)
-    if (missing === undefined || missing.isUnsure) return []
+    if (missing === undefined) return []
+
+    const failed = failedWaitsOf(session)
+    const mayHaveAll = !missing.isUnsure && !(failed.staysHere && failed.covers(this.#arrivals, missing.remote))
+    if (!mayHaveAll && !this.lacks(knownHistory(session))) return []
+
     const { others } = this.#options
     const mayWrite = (other: OtherRegion, timeline: string) =>
       other.writes(timeline) ?? !others.some(each => each.writes(timeline))
     return others.filter(other => missing.remote.entries.some(({ lineage }) => mayWrite(other, lineage)))
+  }
+
+  /** @internal Whether `history` has positions of other regions that are not known to have arrived here. */
+  lacks(history: History): boolean {
+    const { system, lineage } = this.#options.cluster
+    const remote = remoteIn(history, system)
+    return !remote.isZero && this.#arrivals.find(remote, lineage) === undefined
+  }
+
+  /** @internal See {@link Missing.isUnsure}. */
+  isUnsure(session: Session): boolean {
+    const { cluster } = this.#options
+    return session.causal.isUnsureOfRemote || (session.guarantee === 'monotonic-reads' && hasReadRemote(session, cluster.system))
   }
 
   #missing(session: Session): Missing | undefined {
@@ -165,8 +185,7 @@ export class Regions {
     // Most users never travel. For them, no position needs to be parsed.
     if (!session.causal.isUnsureOfRemote && !someTimeline(session.history, each => each !== cluster.lineage)) return undefined
     const remote = remoteIn(session.history, cluster.system)
-    const isUnsure =
-      session.causal.isUnsureOfRemote || (session.guarantee === 'monotonic-reads' && hasReadRemote(session, cluster.system))
+    const isUnsure = this.isUnsure(session)
     if (remote.isZero && !isUnsure) return undefined
     const here = this.#arrivals.find(remote, cluster.lineage)
     // An earlier request of the session has asked already. A region still cannot be reached, so the answer would be the same.
@@ -177,33 +196,53 @@ export class Regions {
     return undefined
   }
 
-  async #arrive(session: Session, { remote, isUnsure }: Missing): Promise<GoOn> {
+  async #arrive(session: Session, { remote, isUnsure }: Missing, isRead: boolean): Promise<GoOn> {
     const { cluster, clock } = this.#options
     const present = () => cluster.lineage
     // Most often it is here already, and this process only does not know that yet.
     const atOnce = await this.#arrivals.until(remote, present, () => true)
     if (atOnce !== undefined && !isUnsure) return () => this.#enter(session, remote, atOnce)
+
+    const startedAt = clock.now()
     const responses = await this.#queryRegions(remote, isUnsure)
     const { needed, lost, isAll } = responses
-    const startedAt = clock.now()
-    const isVain = this.#arrivals.standsStill(needed)
-    const canArrive = () => isAll && this.#areReachable(needed)
-    const limitMs = () => {
-      if (isVain && !canArrive()) return 0
-      return isVain || !canArrive() ? SHORT_ARRIVAL_MS : ARRIVAL_MS
-    }
-    const here = await this.#arrivals.until(needed, present, () => clock.now() - startedAt >= limitMs())
-    if (here === undefined && !isVain) {
-      this.#arrivals.waitedInVain(needed)
-      if (canArrive()) this.#options.log.every(WARN_EVERY_MS, 'region-stuck', STUCK, needed.toString())
-    }
+    const { here, wait } = await this.#waitFor(session, responses)
+    if (isUnsure && here === undefined) failedWaitsOf(session).staysHere = true
+
     return () => {
+      if (isRead) session.served.waitedForRegion({ wait, waitedMs: clock.now() - startedAt })
       session.causal.heardFromRemote(responses)
       const isKnown = !isUnsure || isAll
       if (here !== undefined && isKnown && session.guarantee === 'monotonic-reads')
         session.causal.sawAllUpTo(remote.join(needed), here)
       return this.#enter(session, here && needed, here ?? this.#arrivals.latest(present()), lost, isKnown)
     }
+  }
+
+  /** Waits for the writes up to `needed`. If they arrive, the position `here` includes them. */
+  async #waitFor(session: Session, { needed, isAll }: RemoteResponses): Promise<{ here?: Position; wait: RegionWait['wait'] }> {
+    const { cluster, clock, log } = this.#options
+    const failed = failedWaitsOf(session)
+    const isVain = this.#arrivals.standsStill(needed)
+    const canArrive = () => isAll && this.#areReachable(needed)
+    const limitMs = () => {
+      if (failed.covers(this.#arrivals, needed) || (isVain && !canArrive())) return 0
+      return isVain || !canArrive() ? SHORT_ARRIVAL_MS : ARRIVAL_MS
+    }
+
+    const startedAt = clock.now()
+    const isSkipped = limitMs() === 0
+    const isOver = () => clock.now() - startedAt >= limitMs()
+    const here = await this.#arrivals.until(needed, () => cluster.lineage, isOver)
+    if (here !== undefined) return { here, wait: 'succeeded' }
+    if (isSkipped && limitMs() === 0) return { wait: 'skipped' }
+
+    failed.add(this.#arrivals, needed)
+    if (!isVain) {
+      this.#arrivals.waitedInVain(needed)
+      if (canArrive()) log.every(WARN_EVERY_MS, 'region-stuck', STUCK, needed.toString())
+    }
+    return { wait: 'timed-out' }
   }
 
   /**
@@ -256,6 +295,13 @@ export class Regions {
     const isAll = others.length > 0 && answers.every(({ located }) => located !== undefined)
     return { needed, moved, movedTo, upTo, lost, isAll }
   }
+}
+
+/** A session's history without the positions that are only a precaution. Monotonic reads cannot tell those from rows seen. */
+export function knownHistory({ causal, guarantee }: Session): History {
+  const history = causal.withoutFloor ?? causal.history
+  const precautions = guarantee === 'monotonic-reads' ? SOMEWHERE : SOMEWHERE.join(history.reads)
+  return mapHistory(history, position => position.without(precautions))
 }
 
 const NOWHERE: Located = { position: Position.zero, lost: Position.zero }

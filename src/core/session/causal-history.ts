@@ -198,11 +198,16 @@ export class CausalHistory {
     // The placeholder may come from another region, which could not ask this one. So this primary must answer, too.
     if (!isStillUnsure && this.history.writes.includes(SOMEWHERE)) this.letGo(SOMEWHERE)
     if (this.isUnsureOfRemote) {
-      const known = this.knownWrites
-      const reads = Position.of(upTo.entries.filter(({ lineage }) => known.offsetIn(lineage) === undefined))
+      const reads = this.#withoutKnownTimelines(upTo)
       this.join({ ...EMPTY_HISTORY, writes: isStillUnsure ? upTo.join(SOMEWHERE) : upTo, reads })
     }
     this.isUnsureOfRemote = isStillUnsure
+  }
+
+  /** The part of `position` on timelines where the session is not known to have written. */
+  #withoutKnownTimelines(position: Position): Position {
+    const known = this.knownWrites
+    return Position.of(position.entries.filter(({ lineage }) => known.offsetIn(lineage) === undefined))
   }
 
   /** The positions of the writes that the session has certainly made. */
@@ -275,7 +280,10 @@ export class CausalHistory {
     }
     const { history: before, withoutFloor } = this
     const kept = mapHistory(before, old => Position.of(old.entries.filter(entry => !isSettled(entry))))
-    this.history = joinHistories({ ...kept, uncertain: before.uncertain && !current }, { ...EMPTY_HISTORY, writes: position })
+    // Otherwise the position would count as a known write, and keep the region that has the missing ones from serving.
+    const reads = this.lacksAbroad ? this.#withoutKnownTimelines(position) : Position.zero
+    const added = { ...EMPTY_HISTORY, writes: position, reads }
+    this.history = joinHistories({ ...kept, uncertain: before.uncertain && !current }, added)
     if (current) this.isInDoubt = false
     if (this.expired !== undefined && !position.isZero) this.expired.queriedPosition = position
 

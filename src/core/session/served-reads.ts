@@ -2,6 +2,9 @@
 import type { Outcome } from '../events/outcome.js'
 import type { Position } from '../position/position.js'
 
+/** A read's wait for writes from other regions. */
+export type RegionWait = Pick<Outcome, 'wait' | 'waitedMs'>
+
 export class ServedReads {
   last: Outcome | undefined
   /** Whether some read got a weaker guarantee than it had asked for. */
@@ -9,6 +12,20 @@ export class ServedReads {
   /** Every read has seen at least the state at this position. `null`: not known for some read. */
   at: Position | null | undefined
   staleMs = 0
+  /** The session's read competes with one in another region. `regions/read-soonest.ts` counts only the winner. */
+  isUncounted = false
+  #regionWait: RegionWait | undefined
+
+  /** Keeps a wait for the outcome of the read that follows it. Of overlapping waits, the longest counts. */
+  waitedForRegion(wait: RegionWait): void {
+    if (wait.waitedMs >= (this.#regionWait?.waitedMs ?? 0)) this.#regionWait = wait
+  }
+
+  takeRegionWait(): RegionWait | undefined {
+    const wait = this.#regionWait
+    this.#regionWait = undefined
+    return wait
+  }
 
   /**
    * Records how far a read could see: it has shown the state at `position`, or a later one. The node that served it was

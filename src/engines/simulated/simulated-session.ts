@@ -67,7 +67,7 @@ export class SimulatedSession extends Session {
     return readSoonest({
       session: this,
       signal: options.signal,
-      clock: executor.clock,
+      context: executor.context,
       elsewhere,
       here: (own, signal) => readKeys(executor, own, keys, { ...options, signal }),
       there: (own, signal) => (own as SimulatedSession).read(keys, { ...options, signal }),

@@ -221,8 +221,8 @@ export abstract class SqlStatements<T extends SqlTypes> {
     if (elsewhere === undefined) return this.#read(scope, statement)
     const there = (own: Session, signal: AbortSignal) => (own as Querying).query(input, values, { ...options, signal })
     const here = (own: Session, signal: AbortSignal) => this.#read(own, { ...statement, options: { ...options, signal } })
-    const { clock } = this.executor
-    return readSoonest({ session: scope as Querying, signal: options.signal, clock, elsewhere, here, there })
+    const { context } = this.executor
+    return readSoonest({ session: scope as Querying, signal: options.signal, context, elsewhere, here, there })
   }
 
   /**
