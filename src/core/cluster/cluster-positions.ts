@@ -44,6 +44,12 @@ export class ClusterPositions extends NodeList {
     this.numbering?.noteCommit(timeline, offset, sentAt)
   }
 
+  /** @internal Records an LSN whose timeline was proven only after the answer, unless the standby has changed meanwhile. */
+  standbyAt(node: Node, incarnation: string, timeline: string, applied: bigint): void {
+    const isUnchanged = node.role === 'replica' && node.incarnation === incarnation && node.lineage === timeline
+    if (isUnchanged && !node.hasApplied(timeline, applied)) node.applied = applied
+  }
+
   /** Whether the current primary writes this timeline. With GTIDs, it may write several. */
   isWritten(timeline: string): boolean {
     return timeline === this.lineage || (this.term !== undefined && incarnationPart(timeline) === this.term.incarnationHash)

@@ -132,6 +132,11 @@ export interface EngineNode<L extends Lease = Lease> {
   /** Queries the server's position on the connection `lease`, after all earlier statements on it. */
   locate(lease: L): Promise<Observation>
   /**
+   * @internal The highest timeline ID that a standby may have replayed so far. Rejects unless this `incarnation` answers.
+   * See `read/quorum-position.ts`.
+   */
+  newestTimeline?(incarnation: string): Promise<number | undefined>
+  /**
    * Stores on a server the decision that it is the primary. The server must replicate the decision like other data.
    * From then on, it must report the decision's number as `Observation.decided`. If the decision has an `epoch`, that
    * becomes the number of the server's timeline, on all nodes.

@@ -226,6 +226,17 @@ export class GtidTracker {
     return position
   }
 
+  /**
+   * @internal The commits of other sources that a server has applied and the primary was not seen to have, such as those of an
+   * unknown successor. They are named by source UUID, so the result is only for comparing servers.
+   */
+  appliedFromOthers(executed: Executed): Position {
+    const term = this.term!
+    const isOfOther = (uuid: string) => !term.isOwn(uuid) && term.lacks(executed, uuid) && !this.#isErrant(uuid, executed)
+    const uuids = [...executed.applied.keys()].filter(isOfOther)
+    return Position.of(uuids.map(uuid => ({ lineage: lineageIn(uuid, ''), offset: numberIn(executed.applied, uuid) })))
+  }
+
   /** Whether the answer of a server behind a balanced address proves that it had applied `position`. */
   proves({ executed }: GtidSnapshot, entries: readonly PositionEntry[]): boolean {
     const { term } = this

@@ -5,7 +5,7 @@ import type { Lease } from '../execution/engine.js'
 import type { NodeLease } from '../execution/execution-context.js'
 import type { Use } from '../execution/in-flight.js'
 import type { Position } from '../position/position.js'
-import { type Fence, isOvertaken, isReplaced, NO_FENCE } from '../routing/fence.js'
+import { type Fence, isOvertaken, isReplaced, NO_FENCE, splitPosition } from '../routing/fence.js'
 import type { Stop } from '../routing/router.js'
 import type { Walk } from '../routing/walk.js'
 import type { Source } from '../session/bookmark.js'
@@ -30,10 +30,17 @@ export interface Pass<L extends Lease> extends SentRead, NodeLease<L> {
   readonly use: Use<L> | undefined
 }
 
-/** A quorum rung with `fenced: false` reads from its newest node, even behind the fence. The outcome says so. */
+/**
+ * A quorum rung with `fenced: false` reads from its newest node, even behind the fence. A quorum that stands in for the primary
+ * needs only the session's known positions. In both cases the outcome says `eventual`.
+ */
 export function fenceOfAttempt({ walk, stop }: Attempt<Lease>): Fence {
-  const ignoresFence = stop.to.kind === 'gather' && !stop.rung.fenced
-  return ignoresFence ? NO_FENCE : walk.request.fence
+  const { fence } = walk.request
+  if (stop.to.kind !== 'gather') return fence
+  if (!stop.rung.fenced) return NO_FENCE
+  if (fence.kind !== 'primary' || !fence.lacksOnlyToken) return fence
+
+  return fence.position === undefined ? NO_FENCE : { kind: 'at', ...splitPosition(fence.position) }
 }
 
 /** Whether the answer must be discarded. The cluster may have changed while the server worked. */

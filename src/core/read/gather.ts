@@ -1,7 +1,7 @@
 /**
  * Chooses the node for a quorum read: a read that asks several nodes for their positions, and runs on the node with
  * the newest one. Each node is asked on a connection of its own. The read is then sent on the same connection, so it
- * reaches the server that gave the answer.
+ * reaches the server that gave the answer. `quorum-position.ts` decides which answers count.
  */
 
 import type { Cluster } from '../cluster/cluster.js'
@@ -9,13 +9,13 @@ import { publish } from '../events/events.js'
 import type { EngineNode, Lease } from '../execution/engine.js'
 import type { NodeLease } from '../execution/execution-context.js'
 import type { Node } from '../node/node.js'
-import type { Position } from '../position/position.js'
+import { Position } from '../position/position.js'
 import type { Observation } from '../position/timeline.js'
-import { admits, type Fence, opens } from '../routing/fence.js'
+import { admits, entriesOf, type Fence, opens } from '../routing/fence.js'
 import type { Gather } from '../routing/ladder.js'
-import { Reroute } from '../routing/reroute.js'
+import { NoQuorum } from '../routing/reroute.js'
 import type { Clock, Timer } from '../support/clock.js'
-import { covers } from './read-form.js'
+import { proveTimeline, reportedPosition, UnprovenPosition } from './quorum-position.js'
 
 export interface GatherContext<L extends Lease> {
   readonly cluster: Cluster
@@ -48,7 +48,8 @@ export async function gatherFreshest<L extends Lease>(
 
   const best = freshest(answers, fence, context.cluster)
   for (const answer of answers) if (answer !== best) answer.lease.release()
-  if (best === undefined) throw new Reroute('not-caught-up')
+  if (best === undefined)
+    throw new NoQuorum('not-caught-up', 'none of its servers is known to have all the writes that the read needs')
   return best
 }
 
@@ -63,7 +64,7 @@ function queryPositions<L extends Lease>(
     const answers: Answered<L>[] = []
     const over = new AbortController()
     signal?.throwIfAborted()
-    let lastError: unknown
+    const errors: unknown[] = []
     let timer: Timer | undefined
 
     const fail = (error: unknown) => {
@@ -83,7 +84,7 @@ function queryPositions<L extends Lease>(
       if (over.signal.aborted) return
       const node = rest.shift()
       // No node is left to ask, so too few can answer.
-      if (node === undefined) fail(new Reroute('unreachable', lastError))
+      if (node === undefined) fail(tooFewAnswers('unreachable', size, errors))
       else queryOne(node, timeoutMs, context, over.signal).then(onAnswer, onError)
     }
     const onAnswer = (answer: Answered<L>) => {
@@ -94,14 +95,19 @@ function queryPositions<L extends Lease>(
       resolve(answers)
     }
     const onError = (error: unknown) => {
-      lastError = error
+      errors.push(error)
       queryNext()
     }
 
-    timer = context.clock.setTimer(() => fail(new Reroute('time-out', lastError)), timeoutMs, { keepAlive: true })
+    timer = context.clock.setTimer(() => fail(tooFewAnswers('time-out', size, errors)), timeoutMs, { keepAlive: true })
     signal?.addEventListener('abort', abort, { once: true })
     for (let i = 0; i < size; i++) queryNext()
   })
+}
+
+function tooFewAnswers(reason: 'unreachable' | 'time-out', size: number, errors: readonly unknown[]): NoQuorum {
+  const unproven = errors.find(error => error instanceof UnprovenPosition)
+  return new NoQuorum(reason, unproven?.message ?? `fewer than ${size} usable servers have answered`, errors.at(-1))
 }
 
 async function queryOne<L extends Lease>(
@@ -119,9 +125,9 @@ async function queryOne<L extends Lease>(
     const seen = await target.locate(lease)
     cluster.observe(node, seen)
 
-    const position = reportedPosition(node, seen, cluster)
-    // A node that does not report its position is not caught up. An old primary that came back is not in the quorum.
-    if (position === undefined || !node.usable) throw new Error(`${node.id} did not report its position`)
+    const position = reportedPosition(node, seen, cluster) ?? (await proveTimeline(node, seen, cluster, target))
+    // An old primary that came back is not in the quorum.
+    if (!node.usable) throw new Error(`${node.id} cannot be used`)
     return { node, lease, seen, position }
   } catch (error) {
     lease.release(true)
@@ -129,12 +135,6 @@ async function queryOne<L extends Lease>(
   } finally {
     cut.cancel()
   }
-}
-
-/** A GTID set has a position only through the cluster's record of the node, which must be of the same incarnation. */
-function reportedPosition(node: Node, seen: Observation, cluster: Cluster): Position | undefined {
-  if (seen.executed === undefined) return cluster.positionOf(seen)
-  return seen.incarnation === node.incarnation ? cluster.appliedOn(node) : undefined
 }
 
 function freshest<L extends Lease>(answers: readonly Answered<L>[], fence: Fence, cluster: Cluster): Answered<L> | undefined {
@@ -145,15 +145,23 @@ function freshest<L extends Lease>(answers: readonly Answered<L>[], fence: Fence
 
     const order = best === undefined ? 'after' : answer.position.compare(best.position)
     if (order === 'incomparable') return undefined
-    // Of equally fresh nodes a replica is chosen, to offload the primary.
-    if (order === 'after' || (order === 'equal' && best?.node === cluster.primary)) best = answer
+    if (order === 'after' || (order === 'equal' && rankOf(answer, cluster) < rankOf(best!, cluster))) best = answer
   }
 
   return best !== undefined && satisfiesFence(best, fence) ? best : undefined
 }
 
-function satisfiesFence({ seen, node }: Answered<Lease>, fence: Fence): boolean {
+/**
+ * Of equally fresh nodes a replica is chosen, to offload the primary. A standby that names no timeline comes last, because a
+ * monotonic read would have to run again (`read-form.ts`).
+ */
+function rankOf({ node, seen }: Answered<Lease>, cluster: Cluster): number {
+  if (node === cluster.primary) return 1
+  return seen.epoch === undefined && seen.executed === undefined ? 2 : 0
+}
+
+function satisfiesFence({ seen, node, position }: Answered<Lease>, fence: Fence): boolean {
   if (fence.kind !== 'at') return true
-  if (seen.executed === undefined) return covers(seen, fence)
+  if (seen.executed === undefined) return position.includes(Position.of(entriesOf(fence)))
   return seen.incarnation === node.incarnation && opens(fence, node)
 }

@@ -18,6 +18,7 @@ import type { ReadRequest, RequestOrder } from '../routing/walk.js'
 import type { Bookmark } from '../session/bookmark.js'
 import type { ReadNeeds } from '../session/request-needs.js'
 import type { Session } from '../session/session.js'
+import { isTokenless } from '../token/history.js'
 import type { RouteOptions } from './read-options.js'
 
 const PRIMARY = primary()
@@ -91,7 +92,7 @@ export function requestFor(
   const ladder = addsPrimary ? ladderFor({ ...read, needs: { ...needs, primary: 'last-rung' } }, context) : own
 
   return {
-    fence,
+    fence: lacksOnlyToken(read, fence) ? { ...fence, lacksOnlyToken: true } : fence,
     ladder,
     guarantee: needs.guarantee === 'eventual' ? undefined : needs.guarantee,
     precaution: needs.reason,
@@ -108,4 +109,9 @@ export function requestFor(
     isUncounted: read.isUncounted ?? options.isUncounted,
     cached,
   }
+}
+
+function lacksOnlyToken({ session, needs }: WantedRead, fence: Fence): boolean {
+  if (fence.kind !== 'primary' || isTokenless(needs.guarantee)) return false
+  return session?.causal.isInDoubt === false
 }

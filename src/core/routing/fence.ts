@@ -42,6 +42,8 @@ export type Fence = FenceKind & {
   readonly lacksAbroad?: true
   readonly floor?: 'blocks' | 'expired' | 'dropped'
   readonly isLatest?: true
+  /** @internal The kind is `primary` for a missing token, and not for an in-doubt commit: see `quorum.ts`. */
+  readonly lacksOnlyToken?: true
   readonly incarnations?: ReadonlyMap<Node, string | undefined> | undefined
 }
 

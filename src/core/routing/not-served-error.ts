@@ -7,6 +7,7 @@ import { isLater } from '../position/timeline.js'
 import { TidemarkError } from '../support/errors.js'
 import { entriesOf, type Fence } from './fence.js'
 import { usesPrimary } from './primary.js'
+import { isQuorum } from './quorum.js'
 import type { Walk } from './walk.js'
 
 /** No server could serve the read. The message says what the read needed, and why each server could not provide it. */
@@ -32,7 +33,8 @@ export class NotServedError extends TidemarkError {
 
 /** The error for a read that has reached the end of its ladder. */
 export function notServed(walk: Walk, cluster: Cluster): NotServedError {
-  const why = whyNotPrimary(walk, cluster)
+  const ofQuorum = whyNoQuorum(walk)
+  const why = whyNotPrimary(walk, cluster) + (ofQuorum === undefined ? '' : `, and a quorum cannot serve it because ${ofQuorum}`)
   const required = requiredBy(walk.request.fence)
   const nodes = cluster.nodes.map(node => {
     const where = node.lineage === undefined ? 'position not known' : `at ${readablePosition(`${node.lineage}@${node.applied}`)}`
@@ -54,6 +56,11 @@ function whyNotPrimary({ request, excluded, lastCause, reroutes, isLastResort }:
     return `${subject} was replaced, and its successor cannot be reached`
   if (!primary.usable) return `${subject} ${primary.reachable ? 'cannot be used' : 'does not respond'}`
   return `${subject} is busy, and had no free slot within the limits maxInFlight and turnMs`
+}
+
+function whyNoQuorum({ request: { fence, ladder }, whyNoQuorum }: Walk): string | undefined {
+  const wasSkipped = fence.kind === 'primary' && !fence.lacksOnlyToken && ladder.some(isQuorum)
+  return wasSkipped ? 'it must also see commits that no quorum has acknowledged' : whyNoQuorum
 }
 
 function requiredBy(fence: Fence): string {

@@ -7,6 +7,7 @@ import type { Node } from '../node/node.js'
 import { isLeftMeanwhile } from './fence.js'
 import type { Rung } from './ladder.js'
 import { isTooOld } from './pick-replica.js'
+import { isQuorum } from './quorum.js'
 import type { Walk } from './walk.js'
 
 /** The `node` of an outcome when the value came from the session cache. */
@@ -22,7 +23,8 @@ export function outcomeOf(walk: Walk, node: Node | undefined, rung: Rung, cluste
   const possiblyLost = fence.kind === 'possibly-lost' || isLeftMeanwhile(fence, cluster, node)
   const fallback = fallbackReason(walk, node, rung, cluster)
   const { maxLagMs = Number.POSITIVE_INFINITY } = rung
-  const mayLackWrites = possiblyLost || fence.lacksAbroad || fence.floor === 'dropped'
+  const lacksPrimary = fence.lacksOnlyToken && isQuorum(rung)
+  const mayLackWrites = possiblyLost || lacksPrimary || fence.lacksAbroad || fence.floor === 'dropped'
   const outcome: Outcome = {
     node: node?.id ?? SESSION_CACHE,
     rung: reportedRungName(walk, node, rung, cluster),

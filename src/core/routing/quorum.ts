@@ -18,6 +18,11 @@
  * **A quorum cannot notice** that a node lost writes that it had applied, for example when it was rebuilt from
  * an older copy. So the freshest node must satisfy the session's fence as well. If it does not, the next rung
  * is tried.
+ *
+ * **While the primary is down**, the replicas alone form the quorum (`read/quorum-position.ts`). It then also serves a known user
+ * without a token, whose fence would be the primary's position. That user sees every write that a quorum has acknowledged. The
+ * outcome still says `eventual`, because read-your-writes also covers a write that skipped the policy or outlasted its timeout,
+ * and nothing shows that there was none. `latest` and an in-doubt commit ask for such writes, so they need the primary.
  */
 import type { Cluster } from '../cluster/cluster.js'
 import { hasPosition } from '../cluster/target.js'
@@ -90,7 +95,9 @@ export function quorum(size: number | 'majority' = 'majority', options: QuorumOp
     },
     check: cluster => checkSize(sizeOf(cluster.nodes.length), cluster),
     step({ cluster, fence, excluded, writeQuorum, turn }): Step {
-      if (fence.kind === 'primary' || fence.kind === 'possibly-lost') return undefined
+      const standsInForPrimary = fence.lacksOnlyToken && !cluster.writable && !allowPartial
+      if ((fence.kind === 'primary' && !standsInForPrimary) || fence.kind === 'possibly-lost') return undefined
+
       const nodeCount = cluster.nodes.length
       const readSize = sizeOf(nodeCount)
       // Quorums are also checked when the database starts. But a ladder may be given for one query only, and nodes may join later.

@@ -30,3 +30,12 @@ export class Reroute {
     this.cause = cause
   }
 }
+
+/** @internal A quorum could not serve the read. If no later rung does, the error says `why`. */
+export class NoQuorum extends Reroute {
+  readonly why: string
+  constructor(reason: RerouteReason, why: string, cause?: unknown) {
+    super(reason, cause)
+    this.why = why
+  }
+}

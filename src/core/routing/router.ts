@@ -19,7 +19,7 @@ import { NotServedError, notServed } from './not-served-error.js'
 import { outcomeOf, readEventOf } from './outcome-of.js'
 import { Overload } from './overload.js'
 import { usesPrimary } from './primary.js'
-import { Reroute } from './reroute.js'
+import { NoQuorum, Reroute } from './reroute.js'
 import type { Stop } from './stop.js'
 import type { ReadRequest, Walk } from './walk.js'
 
@@ -135,6 +135,7 @@ export class Router {
     if (++walk.reroutes > MAX_REROUTES) throw cause ?? this.notServed(walk)
     walk.lastCause = cause ?? walk.lastCause
     walk.primaryReason = error.primaryReason ?? walk.primaryReason
+    if (error instanceof NoQuorum) walk.whyNoQuorum = error.why
 
     if (node === undefined) {
       // A retry would not find a quorum sooner.

@@ -105,6 +105,8 @@ export class Walk {
   isLastResort = false
   /** The timeline of the primary that the read has waited for as its last resort, with its present fence. */
   awaitedTimeline: string | undefined
+  /** @internal Why a quorum could not serve the read. */
+  whyNoQuorum: string | undefined
   /** Why the last node that was tried did not serve. */
   primaryReason: PrimaryReason | undefined
   /** The rung whose wait for a replica succeeded. */

@@ -189,6 +189,15 @@ export class SimulatedNode implements EngineNode<SimulatedLease> {
     return observationOf(await connection.request({ kind: 'position' }), identity, sentAt, this.#options.clock.now())
   }
 
+  /** @internal */
+  newestTimeline(incarnation: string): Promise<number | undefined> {
+    return this.#query(this.#options.connectTimeoutMs, async ({ connection }) => {
+      const identity = identityOf(await connection.request({ kind: 'check' }))
+      if (identity.incarnation !== incarnation) throw new Error('another server has answered')
+      return identity.record
+    })
+  }
+
   cut({ connection }: SimulatedLease): void {
     connection.destroy('did not answer in time')
   }

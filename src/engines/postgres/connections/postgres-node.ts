@@ -33,7 +33,7 @@ import { lastRows, withKeptPlan } from './kept-plan.js'
 import { onLease, queryLatest } from './latest-query.js'
 import type { Lease, LeaseCallback, OwnLease } from './lease.js'
 import { MonitorConnection } from './monitor-connection.js'
-import { monitorSession } from './monitor-session.js'
+import { monitorSession, queryNewestTimeline } from './monitor-session.js'
 import { PoolProbe } from './pool-probe.js'
 import { Prober } from './prober.js'
 import { SettingsWatch } from './settings-watch.js'
@@ -378,6 +378,11 @@ export class PostgresNode implements EngineNode<Lease> {
     if (position === undefined) throw positionError
 
     return observationOf(position as PositionRow, identity, sentAt, this.#clock.now())
+  }
+
+  /** @internal Uses the monitor's connection, because the application's user may lack the privileges. */
+  newestTimeline(incarnation: string): Promise<number | undefined> {
+    return this.#behindMonitor(async () => queryNewestTimeline(await this.#monitor.whenOpen(), incarnation))
   }
 
   /**

@@ -58,6 +58,8 @@ export interface InternalQueries {
    * have received a newer history before, and its control file shows that only after the next restartpoint.
    */
   readonly record: InternalQuery
+  /** @internal The WAL receiver's timeline, or else that of `record`, and which server has answered. */
+  readonly newestTimeline?: InternalQuery
   /** The queries for a connection whose role may have changed: see {@link forAnyRole}. Absent if these work for every role. */
   readonly anyRole?: InternalQueries
 }
@@ -181,6 +183,9 @@ FROM ${POSITION}`),
       `SELECT pg_catalog.pg_is_in_recovery() AS recovering, NULL AS applied, NULL AS timeline, ${pid}, ${NOTED} AS incarnation`,
     ),
     record: internalQuery(`SELECT (${record}) AS timeline`),
+    newestTimeline: internalQuery(
+      `SELECT coalesce(pg_catalog.to_hex((${received})), (${record})) AS timeline, ${incarnation} AS incarnation`,
+    ),
   }
 }
 
