@@ -137,6 +137,21 @@ describe('under steady writes, with the first read on the primary,', () => {
     for (const { waitedMs } of await readPage(4, 25)) expect(waitedMs).toBe(0)
   })
 
+  test.each([150, 600, 1_500])('a page of five reads does not wait because of pauses of %i ms', async pauseMs => {
+    const { db, during, pass, page, read } = await busyWorld(400)
+
+    for (let reads = 0; reads < 5; reads++) {
+      expect(await read(page)).toMatchObject({ node: 'a', waitedMs: 0 })
+      for (let ms = 0; ms < pauseMs; ms += 50) await pass(50).then(() => during(() => db.session().write([['k', '1']])))
+    }
+  })
+
+  test('a request that keeps reading between long pauses returns to the replica', async () => {
+    const { readPage } = await busyWorld(400)
+
+    expect((await readPage(20, 150)).at(-1)).toMatchObject({ node: 'b' })
+  })
+
   test('no read waits while the primary streams rows to the request', async () => {
     const { db, page, read, readPage } = await busyWorld(300)
     await read(page)

@@ -12,6 +12,7 @@
  * read would ask for its ceiling, find the replica behind it, and then run on the primary after all. So a request asks at most
  * once per second, and reads from the primary in between. Only a wait brings it back, and a wait lasts as long as the replica
  * lags. That is worthwhile once the request has been reading for that long, since it is then likely to go on as long again.
+ * Long pauses do not count as reading: a call to another service neither loads the primary nor predicts more reads.
  *
  * **Exceptions.**
  *
@@ -46,6 +47,8 @@ const QUERY_EVERY_MS = 1_000
 const MAX_WAIT_MS = 1_000
 /** A page with so few reads does not wait in its first second. Time alone would not protect it: the known lag is a lower bound. */
 const SHORT_PAGE_READS = 4
+/** This much of a pause between two reads counts as reading, since an application needs time for the rows. */
+const MAX_PAUSE_MS = 25
 
 /** With the other reasons, the application's statement, option or method has asked for the primary. */
 const CHOSEN_BY_TIDEMARK: ReadonlySet<PrimaryReason> = new Set([
@@ -104,7 +107,6 @@ export class RequestRead {
   readonly #context: CommitWaitContext
   readonly #callers: Callers
   readonly #read: CallerRead
-  readonly #firstReadAt: number
   /** In a dry run: the primary only stands in for a replica. */
   #standsIn = false
 
@@ -113,8 +115,7 @@ export class RequestRead {
     this.#context = context
     this.#callers = callers
     this.#read = callers.beginRead(bookmark, isBound)
-    bookmark.firstReadAt ??= context.clock.now()
-    this.#firstReadAt = bookmark.firstReadAt
+    this.#countTime(MAX_PAUSE_MS)
   }
 
   /** Whether a server that satisfies the read's present fence may serve it. A `Node` stands for its last known incarnation. */
@@ -152,12 +153,21 @@ export class RequestRead {
 
   /** Notes the read's answer. */
   saw(source: Source): void {
+    this.#countTime()
     if (!this.#standsIn) this.#callers.saw(this.#read.bookmark, requestSourceOf(source))
   }
 
   /** See `Callers.stream`. */
   stream<R>(source: Source, answer: Promise<R>): Promise<R> {
     return this.#standsIn ? answer : this.#callers.stream(this.#read.bookmark, requestSourceOf(source), answer)
+  }
+
+  /** Adds the time since a read of the request last began or ended, so that concurrent reads count once. */
+  #countTime(limitMs = Number.POSITIVE_INFINITY): void {
+    const { bookmark } = this.#read
+    const now = this.#context.clock.now()
+    bookmark.readingMs += Math.min(limitMs, now - (bookmark.countedUntil ?? now))
+    bookmark.countedUntil = now
   }
 
   /** Learns the ceiling's position and waits for it on `replica`, as far as either is worthwhile now. */
@@ -179,12 +189,11 @@ export class RequestRead {
 
   /** How long the read may wait for `replica`. 0: a wait would be useless, or too long for this request. */
   #waitLimitMs(replica: Node): number {
-    const { run, streams = [] } = this.#read.bookmark
+    const { run, readingMs, streams = [] } = this.#read.bookmark
     // Each further row from another server raises the ceiling again.
     const streamsElsewhere = [...streams].some(({ node }) => node !== replica)
     if (replica.balanced || streamsElsewhere) return 0
 
-    const readingMs = this.#context.clock.now() - this.#firstReadAt
     const isLong = readingMs >= MAX_WAIT_MS || (run > SHORT_PAGE_READS && readingMs >= replica.lagMs)
     // The lag alone would leave no time for the poll that reports the arrival.
     return isLong ? Math.min(MAX_WAIT_MS, 2 * readingMs) : 0

@@ -38,8 +38,10 @@ export class Bookmark {
   lastRun = 0
   /** After a wait in vain, the caller does not wait again before this time. */
   waitsFrom = Number.NEGATIVE_INFINITY
-  /** For an HTTP request: when it began to read, and when it may next query a ceiling that it does not wait for. */
-  firstReadAt: number | undefined
+  /** For an HTTP request: how long it has been reading, and up to which time that is counted. */
+  readingMs = 0
+  countedUntil: number | undefined
+  /** For an HTTP request: when it may next query a ceiling that it does not wait for. */
   queriesFrom = Number.NEGATIVE_INFINITY
   /** The rounds of `Spread` in which the caller has read first and last. */
   firstRound: number | undefined
