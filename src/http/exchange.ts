@@ -35,6 +35,7 @@ import { type RequestProblems, requestProblemsOf, type WatchedRequest } from './
 import { findOnce } from './request/visitor-address.js'
 import { afterBody, isStreamed, withMutableHeaders } from './response/fetch-response.js'
 import { LateWrites } from './response/late-writes.js'
+import { allowForRedirectTokens } from './response/redirect-token.js'
 import { ResponseTokens } from './response/response-tokens.js'
 import { type Carrier, type Received, readTokens } from './response/token-headers.js'
 
@@ -283,6 +284,7 @@ class RequestExchange<S extends HttpSession> implements Exchange<S> {
     this.session = session
 
     const browser = new CookieExchange({ session, request, received, cookies, bursts, overTls: client.overTls ?? false })
+    allowForRedirectTokens(session)
     browser.allowForExpiredCookies()
     if (received.expiredBefore > 0) session.allowForExpiredTokens(received.expiredBefore)
 
@@ -354,6 +356,9 @@ class RequestExchange<S extends HttpSession> implements Exchange<S> {
   #joinOuterRequest(outer: Session): void {
     this.session.nestIn(outer)
     this.#facts.inherit(outer.needsOf().reason)
+
+    const noteInOuter = () => outer.needs.request?.noteFreshRead?.()
+    this.#facts.onReadAhead = noteInOuter
   }
 
   #announceLateWrites(status: number, options: ApplyOptions | undefined): void {

@@ -15,6 +15,7 @@ import type { HttpDatabase, HttpSession } from './exchange.js'
 import { showEndOfHandler, type WorkKind, workKindDetector } from './frameworks/next-server.js'
 import { type NodeOptions, nodeExchange } from './frameworks/node-exchange.js'
 import { mayWrite } from './request/request-facts.js'
+import { needsRedirectToken, redirectToken } from './response/redirect-token.js'
 
 /** Next.js bundles a module several times, and loads it again after each edit. All copies share this map. */
 const DATABASES = Symbol.for('tidemark/next')
@@ -79,15 +80,7 @@ function inSession(db: HttpDatabase, options: NodeOptions<IncomingMessage>, work
     keepCachesFresh(session, workKind)
     if (!mayWrite(req.method)) return session
     showEndOfHandler(req, res)
-    // After `redirect()` in an action, Next.js fetches the next page from itself, with the cookies of this request.
-    const { onWrite } = session
-    let added = ''
-    session.onWrite = isWrite => {
-      onWrite?.(isWrite)
-      const others = (req.headers.cookie ?? '').replace(added, '')
-      added = `${others === '' ? '' : '; '}${cookies.pair(session.clientToken())}`
-      req.headers.cookie = others + added
-    }
+    keepTokenInRequest(req, session, cookies)
     return session
   }
 
@@ -102,6 +95,32 @@ function inSession(db: HttpDatabase, options: NodeOptions<IncomingMessage>, work
       },
     )
   }
+}
+
+/** After `redirect()` in an action, Next.js fetches the next page from itself, with the cookies of this request. */
+function keepTokenInRequest(req: IncomingMessage, session: HttpSession, cookies: TokenCookies): void {
+  const { onWrite, needs } = session
+  let added = ''
+  let hasWritten = false
+
+  function setCookie(token: string): void {
+    const others = (req.headers.cookie ?? '').replace(added, '')
+    added = `${others === '' ? '' : '; '}${cookies.pair(token)}`
+    req.headers.cookie = others + added
+  }
+
+  function afterRead(): void {
+    if (needsRedirectToken(session, hasWritten)) setCookie(redirectToken(session))
+  }
+
+  function afterWrite(isWrite: boolean): void {
+    onWrite?.(isWrite)
+    hasWritten ||= isWrite
+    setCookie(needsRedirectToken(session, hasWritten) ? redirectToken(session) : session.clientToken())
+  }
+
+  session.onWrite = afterWrite
+  if (needs.request !== undefined) needs.request.onReadAhead = afterRead
 }
 
 /**

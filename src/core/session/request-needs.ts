@@ -5,7 +5,7 @@
  * kinds of request get a precaution:
  *
  * - `may-write`: Bob's POST reads a row, changes it and writes it back. His token does not cover Ann's earlier change, so
- *   an old read would erase that change for good. His reads go the way of a write.
+ *   an old read would erase that change for good. His reads go the way of a write, as do a login store's.
  * - `outlives-request`: a WebSocket, an event stream or a worker keeps the tokens of its first moment. The user's later
  *   writes are in other requests. Its reads are `latest`.
  * - `no-token`: a client with credentials may have written, and may keep no cookies. Its session is uncertain until the
@@ -26,6 +26,14 @@ export interface RequestFacts {
   readonly hasCredentials: boolean
   /** The response has ended, or has become a WebSocket or an event stream. */
   readonly isOver: boolean
+  /** @internal The request may write, and has read rows that its session's positions may not include. */
+  readonly hasReadAhead?: boolean
+  /** @internal A read has run on the primary, or has seen as much. */
+  noteFreshRead?(): void
+  /** @internal The session has got a position of the primary, which all its later reads need. */
+  notePosition?(): void
+  /** @internal Called when {@link hasReadAhead} becomes true. */
+  onReadAhead?: (() => void) | undefined
 }
 
 /** What a session knows. */
@@ -33,6 +41,8 @@ export interface SessionFacts {
   readonly guarantee: Guarantee
   /** When the application has named the guarantee. `undefined`: it is the database's. */
   readonly chosen: 'in-request' | 'after-request' | undefined
+  /** See `SessionNeeds.beginWriteBack`. */
+  readonly writesBack?: boolean
   readonly hasUser: boolean
   /** A valid token has come. With a known user, only that user's token counts. */
   readonly hasToken: boolean
@@ -72,7 +82,7 @@ const OPTED_OUT: ReadNeeds = { guarantee: 'eventual', primary: 'by-ladder', isOp
 export function readNeeds(request: RequestFacts | undefined, session: SessionFacts, read: ReadFacts = {}): ReadNeeds {
   if (read.guarantee === 'eventual') return OPTED_OUT
 
-  const reason = request && precautionFor(request, session)
+  const reason = session.writesBack ? 'may-write' : request && precautionFor(request, session)
   const requested = read.guarantee ?? (session.hasLateWrites ? 'latest' : session.guarantee)
   const isByToken = !isTokenless(requested)
   // The application has not asked for a precaution, so its ladder must not fail the read. By `user`, it has asked.

@@ -20,6 +20,9 @@ export class SessionNeeds {
    * true if this request turns to `latest`: the client's next request may not.
    */
   usesTokens = false
+  /** False if no read depends on the session's writes, so that a single statement need not query its position. */
+  recordsWrites = true
+  #writeBacks = 0
   readonly #context: Context
 
   constructor(context: Context, { guarantee, quiet, request }: SessionOptions, origin: SessionNeeds | undefined) {
@@ -33,6 +36,24 @@ export class SessionNeeds {
   /** Whether the request's method may write, whatever guarantee its route names. */
   get mayWrite(): boolean {
     return this.request?.mayWrite === true
+  }
+
+  /** Whether the client's next request is expected to rely on a token. A route with `latest` may lead to one without it. */
+  get nextRequestUsesTokens(): boolean {
+    return !isTokenless(this.guarantee === 'latest' ? this.#context.guarantee : this.guarantee)
+  }
+
+  get writesBack(): boolean {
+    return this.#writeBacks > 0
+  }
+
+  /** Until {@link endWriteBack}, reads run on the primary with any guarantee, because code may write back what it reads. */
+  beginWriteBack(): void {
+    this.#writeBacks++
+  }
+
+  endWriteBack(): void {
+    this.#writeBacks--
   }
 
   choose(guarantee: Guarantee, chosen: SessionFacts['chosen'], quiet = false): void {

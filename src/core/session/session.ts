@@ -199,12 +199,13 @@ export class Session {
 
   /** @internal What a read needs that begins now. */
   needsOf(read?: ReadFacts): ReadNeeds {
-    const { request, guarantee, chosen } = this.needs
+    const { request, guarantee, chosen, writesBack } = this.needs
     const hasUser = this.#user !== undefined
     const hasToken = hasUser ? this.#brought.ofUser : this.accepted.length > 0
     const hasLateWrites = this.history.lateUntil !== undefined
+    const hasWritten = this.#hasWritten
 
-    const facts = { guarantee, chosen, hasUser, hasToken, isStored: this.isStored, hasWritten: this.#hasWritten, hasLateWrites }
+    const facts = { guarantee, chosen, writesBack, hasUser, hasToken, isStored: this.isStored, hasWritten, hasLateWrites }
     return readNeeds(request, facts, read)
   }
 
@@ -225,6 +226,7 @@ export class Session {
 
   /** @internal */
   set lastOutcome(outcome: Outcome | undefined) {
+    if (outcome?.reason !== undefined || outcome?.guarantee === 'latest') this.needs.request?.noteFreshRead?.()
     this.served.last = outcome
     this.served.gaveLess ||= outcome?.guarantee === 'eventual'
   }
@@ -354,7 +356,7 @@ export class Session {
     this.causal.expired = laterOf(this.causal.expired, new ExpiredWrites(time, positionAfter))
     if (!covers) return
 
-    this.#coveredTokens = covered
+    this.#coveredTokens = [...(this.#coveredTokens ?? []), ...covered]
     this.causal.isInDoubt = this.#acceptTokensAgain().uncertain
   }
 
@@ -519,6 +521,7 @@ export class Session {
   wrote(position: Position, scopes?: readonly ScopeId[], isWrite = true): Promise<void> | undefined {
     this.causal.wrote(position, scopes)
     this.#store?.noteOwnWrite(scopes)
+    if (!scopes?.length && this.#origin === undefined) this.needs.request?.notePosition?.()
     this.onWrite?.(isWrite)
     return this.#storeWrite(position)
   }

@@ -50,6 +50,8 @@ export interface TokenOptions {
   readonly evenFromFuture?: boolean
   /** @internal The issue time, for a token that must be the same in all processes. Default: now. */
   readonly issuedAt?: number
+  /** @internal See `TokenContent.isPrecaution`. */
+  readonly isPrecaution?: boolean
 }
 
 /** @internal Checks the type of the option `secret`. Error messages show only the type of a wrong secret, never its value. */
@@ -134,6 +136,7 @@ export class TokenCodec {
     const bytes = encodeLayout({
       history,
       issuedAt: options.issuedAt ?? this.now(),
+      isPrecaution: options.isPrecaution,
       keyId: key.id,
       binding: options.boundTo === undefined ? undefined : bind(key, options.boundTo),
     })

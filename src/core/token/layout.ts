@@ -2,7 +2,7 @@
  * The bytes of a token. This file uses no cryptography and no Node module, so browsers can decode tokens, too.
  *
  *   byte  0      version (1)
- *   byte  1      flags: 1 = uncertain, 2 = bound to a user
+ *   byte  1      flags: 1 = uncertain, 2 = bound to a user, 4 = uncertain as a precaution
  *   bytes 2-5    key id
  *   bytes 6-11   issue time, milliseconds since 1970, 48 bits
  *   [8 bytes]    binding to a user or tenant, only with flag 2
@@ -65,6 +65,7 @@ const scratch = new Uint8Array(SCRATCH_BYTES)
 const scratchView = new DataView(scratch.buffer)
 const FLAG_UNCERTAIN = 1
 const FLAG_BOUND = 2
+const FLAG_PRECAUTION = 4
 const SECTION_WRITES = 1
 const SECTION_READS = 2
 const SECTION_MARKS = 3
@@ -106,6 +107,8 @@ export interface TokenContent {
   readonly keyId: Uint8Array
   /** A hash of the user or tenant that the token is bound to. `undefined` when it is bound to nobody. */
   readonly binding: Uint8Array | undefined
+  /** @internal The token makes its reader uncertain, although no write of its session has an unknown position. */
+  readonly isPrecaution?: boolean | undefined
 }
 
 const utf8 = new TextEncoder()
@@ -147,6 +150,7 @@ function encode(content: TokenContent, history: History, timelines: readonly str
   const view = scratchView
   bytes[0] = TOKEN_VERSION
   bytes[1] = (history.uncertain || history.lateUntil !== undefined ? FLAG_UNCERTAIN : 0) | (content.binding ? FLAG_BOUND : 0)
+  if (content.isPrecaution) bytes[1] |= FLAG_PRECAUTION
   bytes.set(content.keyId, 2)
   let at = writeTime(view, 6, content.issuedAt)
   if (content.binding) {
@@ -279,6 +283,7 @@ export function readLayout(bytes: Uint8Array): TokenContent {
   // An unknown flag or section comes from a newer version and may protect a write. So the session counts as
   // uncertain.
   let uncertain = (flags & ~FLAG_BOUND) !== 0
+  let isPrecaution = (flags & ~FLAG_BOUND) === FLAG_PRECAUTION
   let writes = Position.zero
   let reads = Position.zero
   let marks: Marks | undefined
@@ -290,11 +295,14 @@ export function readLayout(bytes: Uint8Array): TokenContent {
     else if (type === SECTION_MARKS) marks = joinMarks(marks, readMarks(reader, timelines))
     else {
       uncertain = true
+      isPrecaution = false
       if (type !== SECTION_LATE) break
       for (let left = reader.byte(); left > 0; left--) lateUntil = Math.max(lateUntil ?? 0, reader.time())
     }
   }
-  return { history: withMarks({ writes, reads, uncertain, lateUntil }, marks), issuedAt, keyId, binding }
+
+  const content = { history: withMarks({ writes, reads, uncertain, lateUntil }, marks), issuedAt, keyId, binding }
+  return isPrecaution ? { ...content, isPrecaution } : content
 }
 
 function readTimeline(reader: Reader): string {

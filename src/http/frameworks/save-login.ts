@@ -8,29 +8,14 @@
  *
  * After an early save, express-session would save a login with a new id once more. That would cost a second write for
  * each login. If this second write failed, Express would cut the connection of a client that already has its answer.
- * So the second save is suppressed.
+ * So the second save is suppressed. So is the touch that would follow, which could write over the next request's change.
  */
 import type { NextFunction, Request, Response } from 'express'
 import { publish } from '../../core/events/events.js'
-import { COMMITTED } from '../../core/routing/write-policy.js'
+import { isTokenless } from '../../core/token/history.js'
 import type { HttpDatabase, HttpSession } from '../exchange.js'
+import { type Done, isExpired, type Login, type LoginStore, sessionForTouch, writeInSession } from './login-store.js'
 import { noteEnd } from './node-headers.js'
-
-type Done = (error?: unknown) => void
-
-/** The part of express-session's session object that is used here. */
-interface Login {
-  readonly id: string
-  readonly cookie: unknown
-  touch(): void
-  save(done: Done): void
-}
-
-/** The part of express-session's store that is used here. `login.save` calls `set` of the request's store. */
-interface LoginStore {
-  set(id: string, login: Login, done: Done): void
-  touch?(id: string, login: Login, done?: Done): void
-}
 
 /** The properties that express-session adds to a request. */
 interface LoginRequest {
@@ -91,6 +76,8 @@ class LoginSaver {
    * meanwhile; then its arguments count.
    */
   #heldArguments: unknown[] | undefined
+  /** Whether this class has just stored the login's lifetime. */
+  #isTouched = false
 
   constructor(db: HttpDatabase, session: HttpSession, call: MiddlewareCall, login: Login, store: LoginStore) {
     this.#db = db
@@ -117,7 +104,7 @@ class LoginSaver {
       Object.assign(save, { text, error })
       done(error)
     }
-    this.#session.run(() => this.#store.set(id, login, answered))
+    writeInSession(this.#session, saved => this.#store.set(id, login, saved), answered)
   }
 
   #endWhenSaved(...args: unknown[]): Response {
@@ -128,16 +115,31 @@ class LoginSaver {
     }
     const login = this.#request.session
     if (!login || res.headersSent) return this.#end(args)
-    if (!this.#isChanged(login)) return this.#endOrFail(args)
+
+    if (this.#isChanged(login)) {
+      // Saving a login also extends its life, as in express-session.
+      login.touch()
+      login.save(this.#holdEnd(args))
+      return res
+    }
+
+    const { touch } = this.#store
+    if (!isExpired(login) || typeof touch !== 'function') return this.#endOrFail(args)
+
+    // This touch is a logout. If the next page still found the login, its own touch would renew it.
+    writeInSession(this.#session, done => touch.call(this.#store, login.id, login, done), this.#holdEnd(args))
+    return res
+  }
+
+  /** Returns the store's callback, which ends the response. express-session repeats a failed touch, and reports its error. */
+  #holdEnd(args: unknown[]): Done {
     this.#heldArguments = args
-    // Saving a login also extends its life, as in express-session.
-    login.touch()
-    login.save(() => {
+    return error => {
       const latest = this.#heldArguments!
       this.#heldArguments = undefined
+      this.#isTouched = !error
       this.#endOrFail(latest)
-    })
-    return res
+    }
   }
 
   /**
@@ -168,10 +170,7 @@ class LoginSaver {
     const isSaved = request.session && this.#lastSave?.text === textOf(request.session)
     request.sessionStore = isSaved ? withSet(this.#store, (_id, _login, done) => done()) : this.#store
 
-    // Here express-session usually writes only that the login was used. No later read has to see that, so it stays out of the
-    // request's session. Commit wait still delays the response for any other write, so a dry run must know the request.
-    const { guarantee, needs } = this.#session
-    const ending = this.#db.session(undefined, { request: guarantee === 'commit-wait' ? needs.request : undefined })
+    const ending = this.#sessionForEnd()
     const restoreTouch = this.#touchWithoutWaiting(ending)
     try {
       return ending.run(() => this.#originalEnd(...args))
@@ -179,6 +178,18 @@ class LoginSaver {
       restoreTouch?.()
       request.sessionStore = this.#watchedStore
     }
+  }
+
+  /** No token can cover what express-session and other middleware write during `end`, so it stays out of the request's session. */
+  #sessionForEnd(): HttpSession {
+    // Commit wait delays the response for these writes, so a dry run must know the request.
+    const { guarantee, needs } = this.#session
+    const ending = this.#db.session(undefined, { request: guarantee === 'commit-wait' ? needs.request : undefined })
+    ending.needs.beginWriteBack()
+
+    // The response's listeners inherit this session. It has no token, so they may use replicas only if they need none.
+    if (isTokenless(ending.guarantee)) this.#call.res.prependOnceListener('finish', () => ending.needs.endWriteBack())
+    return ending
   }
 
   /**
@@ -193,8 +204,11 @@ class LoginSaver {
 
     const isOwn = Object.hasOwn(store, 'touch')
     Reflect.set(store, 'touch', (id: string, login: Login, done?: Done) => {
-      const touching = this.#db.session(undefined, { writePolicy: COMMITTED })
-      return touching.run(() => touch.call(store, id, login, error => ending.run(() => done?.(error))))
+      const answered: Done = error => ending.run(() => done?.(error))
+      if (this.#isTouched) return answered()
+
+      const session = isExpired(login) ? ending : sessionForTouch(this.#db)
+      return session.run(() => touch.call(store, id, login, answered))
     })
     return () => (isOwn ? Reflect.set(store, 'touch', touch) : Reflect.deleteProperty(store, 'touch'))
   }

@@ -30,6 +30,8 @@ export class HttpRequestFacts implements RequestFacts {
   /** The value of one credential: see `credentials.ts`. */
   readonly credentials: string | undefined
   mayWrite: boolean
+  hasReadAhead = false
+  onReadAhead: (() => void) | undefined
   readonly #line: RequestLine
   #isOver: boolean
   #response: HeaderReader | undefined
@@ -53,6 +55,16 @@ export class HttpRequestFacts implements RequestFacts {
 
   get isOver(): boolean {
     return this.#isOver || isEventStream(this.#response?.get('Content-Type'))
+  }
+
+  noteFreshRead(): void {
+    if (!this.mayWrite || this.hasReadAhead) return
+    this.hasReadAhead = true
+    this.onReadAhead?.()
+  }
+
+  notePosition(): void {
+    this.hasReadAhead = false
   }
 
   /** The request runs inside another one, which has this precaution and may use its result. */

@@ -10,6 +10,7 @@ import type { HeaderReader, HeaderWriter, Line } from '../protocol/headers.js'
 import { combinedToken } from '../protocol/replaced-tokens.js'
 import { isCacheable, isForSharedCaches, keepFromSharedCaches } from './cache-control.js'
 import type { LateWrites } from './late-writes.js'
+import { isRedirect, needsRedirectToken, redirectToken } from './redirect-token.js'
 import { type Carrier, carriersOf, linesFor, logoutLines, type Reply } from './token-headers.js'
 
 interface TokenContext extends Reply {
@@ -33,6 +34,7 @@ export class ResponseTokens {
   readonly #context: TokenContext
   readonly #doubtsAtStart: number
   readonly #historyAtStart: History
+  #redirect: { readonly of: History; readonly token: string } | undefined
 
   /** The session must hold everything that the client has sent, and nothing else yet. */
   constructor(context: TokenContext) {
@@ -57,7 +59,10 @@ export class ResponseTokens {
   }
 
   #lines(response: HeaderReader, status: number): readonly Line[] {
-    const { session, received, carrier } = this.#context
+    const { session, received, late } = this.#context
+    const passesOnReads = isRedirect(status) && needsRedirectToken(session, late.hasWritten)
+    if (passesOnReads) return this.#linesOf(this.#tokenOfRedirect(), 'write', status)
+
     const hasChanged = session.changed || this.#hasNewUncertainty
     // Without a secret, each process would answer the tokens of the others with an uncertain one of its own.
     const mayCombine = session.needs.usesTokens ? received.tokens.length > 0 : session.accepted.length > 0
@@ -67,8 +72,18 @@ export class ResponseTokens {
     if (this.#staysCacheable(response, purpose)) return []
 
     const token = hasChanged ? session.clientToken() : combinedToken(session, received.tokens)
-    if (token === undefined) return []
+    return token === undefined ? [] : this.#linesOf(token, purpose, status)
+  }
 
+  /** A draft of the headers and the final ones get the same token, unless the session has changed in between. */
+  #tokenOfRedirect(): string {
+    const { session } = this.#context
+    if (this.#redirect?.of !== session.history) this.#redirect = { of: session.history, token: redirectToken(session) }
+    return this.#redirect.token
+  }
+
+  #linesOf(token: string, purpose: Purpose, status: number): readonly Line[] {
+    const { received, carrier } = this.#context
     const by = carriersOf(carrier, received, status)
     const headerLines = by.header ? linesFor(token, this.#context) : []
     const cookieLines = by.cookie ? this.#cookieLines(token, purpose) : []
