@@ -6,6 +6,7 @@ import { describe, expect, test } from 'vitest'
 import { NeedsPrimaryError, RolledBackError, type Tidemark } from '../../src/engines/mysql/index.js'
 import { primary, replica, wait } from '../../src/index.js'
 import { describeEachFlavor } from '../support/mysql-flavors.js'
+import { sql as template } from '../support/sql-template.js'
 import { REPLICA, useLabelledCluster, WHERE } from './labelled-cluster.js'
 
 const SCHEMA = [
@@ -55,6 +56,20 @@ describeEachFlavor('the pool', flavor => {
     for (const { lastOutcome } of pages) expect(lastOutcome).toMatchObject({ reason: 'replica-overloaded', waitedMs: 0 })
     for (const holder of holders) await holder.commit().then(() => holder.release())
     expect([await report, await read()]).toEqual(['replica', 'replica'])
+  })
+
+  test.each(['query', 'execute'] as const)('%s takes a tagged template on every path', async method => {
+    const db = await kit.open()
+    const rowsOn = async (on: unknown) => (await (on as Connection)[method](template`SELECT ${'a'} AS v`))[0]
+
+    const found = await withConnection(db, async connection => [
+      await rowsOn(db.pool.promise()),
+      await rowsOn(db.session()),
+      await db.session().transaction(rowsOn),
+      await rowsOn(connection),
+      await connection.beginTransaction().then(() => rowsOn(connection)),
+    ])
+    expect(found).toEqual(Array(5).fill([{ v: 'a' }]))
   })
 
   test('a read that is too long to parse is counted as a read, and runs in a snapshot', async () => {

@@ -1,3 +1,4 @@
+import { copyInstance } from '../../core/support/copy-instance.js'
 import type { Connection } from './orm-engine.js'
 
 const HINT = '/* tidemark: primary */ '
@@ -40,10 +41,16 @@ function withHint(input: unknown, hinted: (text: string) => string): unknown {
     if (typeof cursor.text === 'string') cursor.text = hinted(cursor.text)
     return input
   }
-  if ('sql' in input) return { ...input, sql: hinted(String(input.sql)) }
-  if (!('text' in input)) return input
+
+  // A tagged template has both texts: mysql2 reads `sql`, and pg reads `text`.
+  const changes: Record<string, unknown> = {}
+  for (const name of ['sql', 'text']) {
+    const text: unknown = Reflect.get(input, name)
+    const changed = typeof text === 'string' ? hinted(text) : text
+    if (changed !== text) changes[name] = changed
+  }
+  if (Object.keys(changes).length === 0) return input
 
   // pg refuses a second text under one statement name.
-  const text = hinted(String(input.text))
-  return text === input.text ? input : { ...input, text, name: undefined }
+  return copyInstance(input, { ...changes, values: Reflect.get(input, 'values'), name: undefined })
 }

@@ -85,11 +85,11 @@ export class RoutedConnection extends EventEmitter {
     return this.#isClosed ? 'disconnected' : 'authenticated'
   }
 
-  /** mysql2 formats the values at once, so the caller may change them afterwards. */
+  /** mysql2 formats the values at once, so the caller may change them afterwards. A tagged template inherits `sql` as a getter. */
   query(input: unknown, values?: unknown, callback?: unknown): RoutedQuery {
     const options = input as QueryOptions | undefined
     return this.#query('query', [
-      options?.values ? { ...options, values: snapshotOf(options.values) } : input,
+      options?.values ? { ...options, sql: options.sql, values: snapshotOf(options.values) } : input,
       snapshotOf(values),
       callback,
     ])

@@ -1,3 +1,4 @@
+import { copyInstance } from '../../../core/support/copy-instance.js'
 import { copyWith } from '../../../core/support/copy-with.js'
 import type { QueryInput } from './driver-query.js'
 
@@ -8,8 +9,7 @@ import type { QueryInput } from './driver-query.js'
 export function withSettings(input: QueryInput, settings: object): Exclude<QueryInput, string> {
   if (typeof input === 'string') return { text: input, ...settings }
   if (isPlain(input)) return copyWith(input, settings)
-  const properties = Object.assign(Object.getOwnPropertyDescriptors(input), Object.getOwnPropertyDescriptors(settings))
-  return Object.create(Object.getPrototypeOf(input), properties)
+  return copyInstance(input, { text: input.text, values: input.values, ...settings })
 }
 
 /** Most statements are, and a simple copy is many times cheaper. */
