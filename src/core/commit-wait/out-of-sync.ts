@@ -4,6 +4,7 @@ import type { OperatorLog } from '../events/operator-log.js'
 import type { Node } from '../node/node.js'
 import type { Clock } from '../support/clock.js'
 import { describeError } from '../support/describe-error.js'
+import { HYSTERESIS_DEFAULTS, Hysteresis } from '../support/hysteresis.js'
 import { LEASE_MS, MAX_SERVERS, whoSkips } from './entry.js'
 import type { InSync } from './in-sync.js'
 
@@ -19,6 +20,8 @@ export interface OutOfSync {
 
 /** Processes readmit a replica at different moments, so a difference between them is logged only after this long. */
 const DIFFERENCE_MS = 3 * LEASE_MS
+/** Another process may skip a lagging replica after each of its writes, and this one cannot tell whether that lag has ended. */
+const REPEAT_SKIPPED_MS = 3_600_000
 
 /** Whether this process neither reads from replicas, nor has a reason to wait for one. */
 function isUnused(inSync: InSync): boolean {
@@ -46,7 +49,7 @@ export function outOfSync(node: Node, inSync: InSync, cluster: Cluster): OutOfSy
   return other && { reason: 'not-waited-for', because: `another process does not wait for it (${other.by})` }
 }
 
-type Log = Pick<OperatorLog, 'info' | 'warn'>
+type Log = Pick<OperatorLog, 'info' | 'warn' | 'every'>
 
 /** Returns the function to call after each exchange. It logs each state once. */
 export function syncLogger(inSync: InSync, cluster: Cluster, clock: Clock, log: Log): () => void {
@@ -82,8 +85,18 @@ function ownEntryLogger(inSync: InSync, cluster: Cluster, log: Log): () => void 
   }
 }
 
+/** The time from a replica's first warning until its recovery is logged. */
+interface Incident {
+  readonly warnings: Set<string>
+  readonly alarm: Hysteresis
+}
+
+/**
+ * On a quiet site, a replica with a steady lag returns after each write, and leaves again with the next. That is one problem.
+ * So an incident ends only when the replica has been in sync for a while, and had the last commit in time.
+ */
 function replicaLogger(inSync: InSync, cluster: Cluster, clock: Clock, log: Log): (node: Node) => void {
-  const logged = new WeakMap<Node, string | undefined>()
+  const incidents = new WeakMap<Node, Incident>()
   const lastNotSkippedAt = new WeakMap<Node, number>()
 
   return node => {
@@ -98,13 +111,25 @@ function replicaLogger(inSync: InSync, cluster: Cluster, clock: Clock, log: Log)
     if (isSkippedBriefly || hasJustReturned || node === cluster.primary) return
 
     const warning = replicaWarning(node, out, inSync)
-    // The warning names the process that skips the replica, but a different process is not worth another line.
-    const state = isSkipped ? out.reason : warning
-    if (logged.get(node) === state) return
+    const incident = incidents.get(node)
+    const hasProblem = warning !== undefined || inSync.choice.health.wasLastCommitLate(node)
+    if (incident?.alarm.update(Number(hasProblem), now)) {
+      incidents.delete(node)
+      log.info(`${node.id} is in sync again`)
+    }
+    if (warning === undefined) return
 
-    logged.set(node, state)
-    if (warning === undefined) log.info(`${node.id} is in sync again`)
-    else log.warn(warning)
+    // The warning names the process that skips the replica, but a different process is not worth another line.
+    const key = isSkipped ? out.reason : warning
+    if (incident?.warnings.has(key)) return
+
+    if (!isSkipped) log.warn(warning)
+    else if (!log.every(REPEAT_SKIPPED_MS, { kind: key, subject: node.id }, warning)) return
+
+    const alarm = new Hysteresis(1, { ...HYSTERESIS_DEFAULTS, raised: true })
+    // A balanced address always has a warning, so its incident never ends. Each of its outages is still worth a line.
+    const earlier = node.balanced ? undefined : incident?.warnings
+    incidents.set(node, { warnings: new Set(earlier).add(key), alarm })
   }
 }
 

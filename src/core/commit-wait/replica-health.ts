@@ -28,6 +28,8 @@ interface Health {
   problemSeenAt: number
   /** The last commit for which the replica was late, unless it had a later one in time. */
   late?: { readonly since: number; readonly position: Position } | undefined
+  /** Unlike `late`, this outlasts the replica's return. */
+  wasLastCommitLate?: boolean
   isPolling?: boolean
 }
 
@@ -52,6 +54,11 @@ export class ReplicaHealth {
   /** Why the replica is out of sync. `undefined`: it is healthy. */
   problem(node: Node): ReplicaProblem | undefined {
     return this.#state(node).problem
+  }
+
+  /** Whether the replica was late for the last commit that was checked. Without writes, a lagging replica returns nonetheless. */
+  wasLastCommitLate(node: Node): boolean {
+    return this.#state(node).wasLastCommitLate === true
   }
 
   /** Call it whenever the node has responded or failed. */
@@ -96,7 +103,8 @@ export class ReplicaHealth {
     if (this.#lacks(node, position)) await this.#context.monitor.poll(node)
     health.isPolling = false
 
-    if (this.#lacks(node, position)) {
+    health.wasLastCommitLate = this.#lacks(node, position)
+    if (health.wasLastCommitLate) {
       health.late = { since: health.late?.since ?? node.observedAt, position }
       this.update(node)
     } else {

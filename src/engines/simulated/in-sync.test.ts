@@ -81,7 +81,7 @@ describe('a replica stops costing writes, and returns by itself', () => {
     ['freeze', 'thaw', 'unusable'],
     ['pauseReplay', 'resumeReplay', 'lagging'],
   ] as const)('%s', async (fault, repair, reason) => {
-    const { cluster, start, work } = stage()
+    const { cluster, pass, start, work } = stage()
     const [writer, reader] = [await start('writer'), await start('reader')]
     expect(await work(SETTLED_MS, writer, reader)).toEqual({ heldMs: quick, nodes: 'bc' })
     cluster[fault]('c')
@@ -91,6 +91,7 @@ describe('a replica stops costing writes, and returns by itself', () => {
     cluster[repair]('c')
     await work(6_000, writer, reader)
     expect(await work(500, writer, reader)).toEqual({ heldMs: quick, nodes: 'bc' })
+    for (let second = 0; second < 30; second++) await writer.read().then(() => pass(1_000))
     expect(writer.lines.filter(line => line.includes('sync'))).toEqual([
       expect.stringMatching(/c is out of sync, because .* Writes stop waiting/),
       expect.stringMatching(/c is in sync again/),
@@ -134,6 +135,44 @@ describe('a replica stops costing writes, and returns by itself', () => {
     for (const id of 'bc') cluster.delayReplay(id, 130)
     await work(3_200, db, db)
     expect(await work(10_000, db, db)).toEqual({ heldMs: quick, nodes: 'a' })
+  })
+})
+
+describe('the log of a quiet site', () => {
+  const LAGS = expect.stringMatching(/b is out of sync, because it lags/)
+
+  async function quietSite() {
+    const { cluster, pass, start } = stage()
+    const [writer, reader] = [await start('writer', 'ab'), await start('reader', 'ab')]
+    const writeThrice = async (lagMs: number, pauseSeconds: number) => {
+      cluster.delayReplay('b', lagMs)
+      for (let second = 0; second < 3 * pauseSeconds; second++) {
+        if (second % pauseSeconds === 0) await writer.write()
+        await writer.read()
+        await reader.read()
+        await pass(1_000)
+      }
+    }
+    const linesOf = ({ lines }: typeof writer) => lines.filter(line => line.includes('sync'))
+    return { writeThrice, ofWriter: () => linesOf(writer), ofReader: () => linesOf(reader) }
+  }
+
+  test.each([8, 60])('has one warning for a steady lag, with a write every %i s', async pauseSeconds => {
+    const { writeThrice, ofWriter } = await quietSite()
+    await writeThrice(2_000, pauseSeconds)
+    expect(ofWriter()).toEqual([LAGS])
+  })
+
+  test('has one warning in a process that only reads', async () => {
+    const { writeThrice, ofReader } = await quietSite()
+    await writeThrice(10_000, 60)
+    expect(ofReader().filter(line => line.includes('out of sync'))).toHaveLength(1)
+  })
+
+  test('reports the end of the lag, and then a new one', async () => {
+    const { writeThrice, ofWriter } = await quietSite()
+    for (const lagMs of [2_000, 0, 2_000]) await writeThrice(lagMs, 12)
+    expect(ofWriter()).toEqual([LAGS, expect.stringMatching(/b is in sync again/), LAGS])
   })
 })
 
