@@ -1,6 +1,7 @@
 /** `status`, `dashboard` and `demo` on MySQL and MariaDB, and the demo of the proxy. */
 import type { ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
+import { createConnection } from 'mysql2/promise'
 import pg from 'pg'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import type { StatusReport } from '../../src/cli/status/observer.js'
@@ -101,6 +102,20 @@ describeEachFlavor('the commands', flavor => {
     expect(seen).toContain('"role":"primary"')
     expect(await interrupt(child)).toBe(0)
   })
+
+  if (flavor === 'mysql') {
+    test('the advice of status closes a gap that all servers share', async () => {
+      const uuid = 'bbbbbbbb-bbbb-bbbb-bbbb-bbbbbbbbbbbb'
+      for (const node of cluster.nodes) await cluster.query(node, `SET GLOBAL gtid_purged = '+${uuid}:1-3:5'`)
+      const { stdout } = await cli.run(['status', ...urls(), '--json'])
+      expect(stdout).not.toContain('rebuild')
+
+      const admin = await createConnection({ uri: cluster.url('primary'), multipleStatements: true })
+      await admin.query(/SET gtid_next[^"]*'/.exec(stdout)![0]).finally(() => admin.end())
+      await cluster.caughtUp()
+      expect(await found()).not.toContainEqual(expect.stringContaining('gap'))
+    })
+  }
 
   test('status warns of relaxed flushing, and of a stopped, writable replica with an errant transaction', async () => {
     await cluster.pause('replica-1')

@@ -64,3 +64,16 @@ test('only transactions of the replica itself that the one primary lacks are err
   // A member of the primary's group is ahead of the primary's answer.
   expect(found([replica({ own: 'a', executed: 'a:1-10' }), primary()])).toEqual([])
 })
+
+const GAP = { executed: 'a:1-9,old:1-3:5' }
+const WHOLE = { executed: 'a:1-9,old:1-5' }
+
+test.each<[string, boolean, Inspection[]]>([
+  ['all servers', false, [replica(GAP), primary(GAP)]],
+  ['a primary whose replica lags', false, [primary(GAP), replica({ executed: 'old:1-2' })]],
+  ['a replica alone', true, [replica(GAP), primary(WHOLE)]],
+  ['a replica whose primary is unknown', true, [replica(GAP)]],
+  ['all but one replica', true, [replica(GAP), primary(GAP), replica(WHOLE)]],
+])('a gap of %s calls for a rebuild: %s', (_, needsRebuild, servers) => {
+  expect(found(servers)).toEqual([expect.stringContaining(needsRebuild ? 'rebuild' : "SET gtid_next = 'old:4'")])
+})

@@ -62,9 +62,9 @@ function isSource({ row, replication }: ServerFacts, all: readonly Inspection[])
 export function examined(name: string, inspection: Inspection, all: readonly Inspection[]): ExaminedServer {
   if ('failure' in inspection) return { name, problems: () => [failureProblem(inspection.failure)] }
 
-  const writers = all.flatMap(each => ('row' in each && takesWrites(each) ? [each] : []))
+  const answered = all.filter(each => 'row' in each)
   const version = /^[\d.]+(-MariaDB)?/.exec(inspection.row.version ?? '')?.[0] ?? '?'
-  const isResting = writers.length === 0 && isSource(inspection, all)
+  const isResting = !answered.some(takesWrites) && isSource(inspection, all)
   return {
     name,
     facts: {
@@ -76,7 +76,7 @@ export function examined(name: string, inspection: Inspection, all: readonly Ins
     },
     problems: (status, hasPrimary) => [
       ...(isResting ? [RESTING] : []),
-      ...problemsOf(inspection, status, hasPrimary, writers),
+      ...problemsOf(inspection, status, hasPrimary, answered),
       ...(status.usable && all.length > 1 ? unreplicated(inspection) : []),
     ],
   }
@@ -90,7 +90,8 @@ function failureProblem(failure: ConnectionFailure): Problem {
   return problem
 }
 
-function problemsOf(facts: ServerFacts, status: ServerStatus, hasPrimary: boolean, writers: readonly ServerFacts[]): Problem[] {
+function problemsOf(facts: ServerFacts, status: ServerStatus, hasPrimary: boolean, all: readonly ServerFacts[]): Problem[] {
+  const writers = all.filter(takesWrites)
   const isPrimary = takesWrites(facts)
   if (isPrimary && !status.usable && hasPrimary) return [secondWriter(status, ADVICE)]
   const refusal = refusalOf(facts.row, { isPrimary, group: facts.settings })
@@ -100,7 +101,7 @@ function problemsOf(facts: ServerFacts, status: ServerStatus, hasPrimary: boolea
   }
   return [
     ...(status.usable ? [] : [unusable(status)]),
-    ...gaps(facts.row),
+    ...gaps(facts.row, all),
     ...otherBounds(facts.entries, status),
     ...(isPrimary ? relaxedFlushing(facts.settings) : [...replicaProblems(facts), ...errant(facts, writers), ...longLag(status)]),
   ]
@@ -147,16 +148,36 @@ function relaxedFlushing({ innodb_flush_log_at_trx_commit: rows, sync_binlog: lo
   ]
 }
 
-function gaps({ executed }: Row): Problem[] {
+function gaps({ executed }: Row, all: readonly ServerFacts[]): Problem[] {
   return [...parseGtids(executed ?? '')]
     .filter(([, { complete, highest }]) => complete < highest)
-    .map(([origin, { complete, highest }]) =>
-      warning(
-        `has a gap in its GTIDs: it lacks ${origin}:${complete + 1n}, but has number ${highest}`,
-        'transactions after a gap do not count as applied, so the users who wrote them read from the primary',
-        'set replica_preserve_commit_order = ON. If the gap persists, rebuild the server from a new copy',
-      ),
-    )
+    .map(([origin, { complete, highest }]) => {
+      const missing = `${origin}:${complete + 1n}`
+      const found = `has a gap in its GTIDs: it lacks ${missing}, but has number ${highest}`
+      const why = 'transactions after a gap do not count as applied, so the users who wrote them read from the primary'
+      if (!isSharedGap(origin, complete, all)) {
+        return warning(
+          found,
+          why,
+          'set replica_preserve_commit_order = ON. If the gap persists, rebuild the server from a new copy',
+        )
+      }
+
+      return warning(
+        found,
+        `${why}, as do reads with latest or commit wait`,
+        `the primary has this gap too, and so would a new copy. If the gap persists and no other server has those transactions, commit an empty one on the primary for each missing number: SET gtid_next = '${missing}'; BEGIN; COMMIT; SET gtid_next = 'AUTOMATIC'`,
+      )
+    })
+}
+
+/** Whether the primary has the gap after `last`, and no server that answered can have the next transaction. */
+function isSharedGap(origin: string, last: bigint, all: readonly ServerFacts[]): boolean {
+  const progressOf = ({ row }: ServerFacts) => parseGtids(row.executed ?? '').get(origin) ?? { complete: 0n, highest: 0n }
+  const beyond = all.filter(server => progressOf(server).highest > last)
+
+  const includesPrimary = beyond.some(server => takesWrites(server) || isSource(server, all))
+  return includesPrimary && beyond.every(server => progressOf(server).complete === last)
 }
 
 function replicaProblems({ row, replication: { follows, status } }: ServerFacts): Problem[] {
