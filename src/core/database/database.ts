@@ -331,7 +331,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
       clock: this.clock,
       monitor: this.#monitor,
       commitWaitMs: this.executor.context.commitWaitMs,
-      log: dryRunLogOf(this.#config, this.log),
+      log: dryRunLogOf(this.#config),
       guarantee: this.#config.guarantee,
       host: this.dryRunHost,
       reads: () => this.stats().reads,

@@ -10,12 +10,15 @@ export function loggerOf({ logger, onWarning }: DatabaseConfig): Logger | undefi
 }
 
 /**
- * Where a dry run's lines go. Without a logger, `log` discards info messages, but the result is the purpose of a dry run. It
- * then goes to the standard error, as Node's warnings do, because the standard output may be the program's data.
+ * Where a dry run's lines go: to the logger's `info`, or to `log`, as NestJS names it. The result is the purpose of a dry run, so
+ * without a logger it goes to the standard error, as Node's warnings do. The same holds for `console`, whose `info` writes to the
+ * standard output, which may be the program's data. A logger with only `warn` has asked for problems alone.
  */
-export function dryRunLogOf(config: DatabaseConfig, log: OperatorLog): Pick<OperatorLog, 'info'> {
-  if (loggerOf(config) !== undefined) return log
+export function dryRunLogOf({ name, logger }: DatabaseConfig): Pick<OperatorLog, 'info'> {
+  const method: unknown = logger && (logger.info ?? Reflect.get(logger, 'log'))
+  const usesStandardError = logger === undefined || method === console.info || method === console.log
 
-  const print = (line: string) => console.error(line)
-  return new OperatorLog(config.name, { info: print, warn: print })
+  const toLogger = (line: string) => (typeof method === 'function' ? method.call(logger, line) : undefined)
+  const print = usesStandardError ? (line: string) => console.error(line) : toLogger
+  return new OperatorLog(name, { info: print, warn: print })
 }

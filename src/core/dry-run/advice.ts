@@ -9,6 +9,9 @@ export interface Advice {
   readonly proxyRemedy?: string
 }
 
+/** An engine's replacements for remedies that do not fit it. */
+export type Remedies = Readonly<Partial<Record<PrimaryReason, string>>>
+
 /** Reasons such as `replica-failed` are absent, because they need a read that has gone to a replica. */
 export const ADVICE: Readonly<Partial<Record<PrimaryReason, Advice>>> = Object.freeze({
   behind: {
@@ -21,7 +24,8 @@ export const ADVICE: Readonly<Partial<Record<PrimaryReason, Advice>>> = Object.f
   },
   'may-write': {
     finding: 'ran in requests that may write, such as POSTs',
-    remedy: "Set guarantee: 'read-your-writes' on routes that only read.",
+    remedy:
+      "If every client returns its token, set guarantee: 'read-your-writes' on routes that only read. Other clients could then miss their writes, so use commit wait for them.",
   },
   'no-token': {
     finding: 'came from signed-in clients without a token',
@@ -46,8 +50,7 @@ export const ADVICE: Readonly<Partial<Record<PrimaryReason, Advice>>> = Object.f
   },
   'primary-only': {
     finding: 'took a lock, or used a function or table that needs the primary',
-    remedy: 'On PostgreSQL, declare read-only functions STABLE.',
-    proxyRemedy: 'Declare read-only functions STABLE.',
+    remedy: 'Declare read-only functions STABLE.',
   },
   'catalog-pending': {
     finding: 'ran before Tidemark had looked up their tables',

@@ -46,6 +46,10 @@ test('gives no advice about rare reasons, and claims 100% only for every read', 
   expect(resultOf({ behind: 100 }).headline).toContain(' 0% ')
 })
 
+test('says that the remedy for POSTs needs tokens, and offers commit wait', () => {
+  expect(resultOf({ 'may-write': 100 }).details[0]).toMatch(/If every client returns its token.*commit wait/)
+})
+
 test("does not offer the library's options to users of the proxy", () => {
   expect(resultOf({ transaction: 100 }).details[0]).toContain('deferBegin')
   expect(resultOf({ transaction: 100 }, { isProxy: true }).details[0]).not.toContain('deferBegin')

@@ -5,7 +5,7 @@ import type { PrimaryStatement } from '../events/primary-statements.js'
 import type { Stats } from '../events/stats.js'
 import type { Guarantee } from '../token/history.js'
 import { abbreviateRead } from './abbreviate-read.js'
-import { ADVICE } from './advice.js'
+import { ADVICE, type Remedies } from './advice.js'
 
 /** With fewer reads, the application's startup would decide the result. */
 export const MIN_READS = 100
@@ -25,6 +25,7 @@ export interface DryRunFacts {
   /** The configured guarantee. The counts say nothing about any other. */
   readonly guarantee: Guarantee | undefined
   readonly isProxy: boolean
+  readonly remedies?: Remedies | undefined
   /** If this is empty, the result contains no SQL. */
   readonly statements: readonly PrimaryStatement[]
 }
@@ -52,14 +53,14 @@ function modeOf({ guarantee }: DryRunFacts): string {
   return guarantee === 'latest' ? 'the guarantee latest' : 'sessions'
 }
 
-function describeReasons({ reads, statements, isProxy }: DryRunFacts): string[] {
+function describeReasons({ reads, statements, isProxy, remedies }: DryRunFacts): string[] {
   const largestFirst = Object.entries(reads.onPrimary).sort(([, a], [, b]) => b - a)
   const described = largestFirst.flatMap(([reason, count]) => {
     const advice = ADVICE[reason as PrimaryReason]
     if (advice === undefined || count < reads.total * MIN_REASON_SHARE) return []
 
     const ofReason = statements.filter(statement => statement.reason === reason)
-    const remedy = (isProxy && advice.proxyRemedy) || advice.remedy
+    const remedy = (isProxy && advice.proxyRemedy) || remedies?.[reason as PrimaryReason] || advice.remedy
     return `${percent(count, reads.total)} ${advice.finding} (${reason})${mostly(ofReason, count)}. ${remedy}`
   })
   return described.slice(0, MAX_REASONS)

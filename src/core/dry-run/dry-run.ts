@@ -15,6 +15,7 @@ import type { PrimaryStatement } from '../events/primary-statements.js'
 import { isReadable } from '../routing/pick-replica.js'
 import type { Timer } from '../support/clock.js'
 import type { Guarantee } from '../token/history.js'
+import type { Remedies } from './advice.js'
 import { type DryRunResult, dryRunResult, MIN_READS, type ReadCounts } from './dry-run-result.js'
 import { LagSampler, type LagSamplerParts } from './lag-sampler.js'
 
@@ -28,6 +29,7 @@ const ANNOUNCEMENT =
 /** What only the SQL library or the proxy knows. */
 export interface DryRunHost {
   readonly isProxy: boolean
+  readonly remedies?: Remedies | undefined
   /** The most frequent reads on the primary since the database was opened. */
   statements(): readonly PrimaryStatement[]
 }
@@ -74,7 +76,14 @@ export class DryRun {
   result(statements: readonly PrimaryStatement[] = []): DryRunResult {
     const { guarantee, host } = this.#parts
     const isProxy = host?.isProxy === true
-    return dryRunResult({ reads: this.#reads(), lag: this.#lag.snapshot(), guarantee, isProxy, statements })
+    return dryRunResult({
+      reads: this.#reads(),
+      lag: this.#lag.snapshot(),
+      guarantee,
+      isProxy,
+      remedies: host?.remedies,
+      statements,
+    })
   }
 
   /** Logs the final result, unless the database has neither started nor served a read. */

@@ -110,6 +110,9 @@ test.each([
 test.each([
   { has: 'no logger', config: { logger: undefined }, expected: [OFF, TOO_FEW] },
   { has: 'no logger and replicas on', config: { logger: undefined, useReplicas: true }, expected: [] },
+  { has: 'only onWarning', config: { logger: undefined, onWarning() {} }, expected: [OFF, TOO_FEW] },
+  { has: 'the console as its logger', config: { logger: console }, expected: [OFF, TOO_FEW] },
+  { has: 'methods of the console', config: { logger: { info: console.log, warn: console.warn } }, expected: [OFF, TOO_FEW] },
   { has: 'a logger without info', config: { logger: { warn() {} } }, expected: [] },
 ])('the standard error of a process with $has', async ({ config, expected }) => {
   const print = vi.spyOn(console, 'error').mockImplementation(() => {})
@@ -119,4 +122,16 @@ test.each([
   await close()
   expect(print.mock.calls.flat()).toEqual(expected)
   expect(db.core.stats().warnings).toBe(0)
+})
+
+test('a logger like that of NestJS gets the result through its log method', async () => {
+  const logger = {
+    lines: [] as string[],
+    log(line: string) {
+      this.lines.push(line)
+    },
+    warn() {},
+  }
+  await (await stage({ logger })).close()
+  expect(logger.lines).toEqual([OFF, TOO_FEW])
 })

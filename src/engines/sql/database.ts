@@ -151,7 +151,7 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
     const opening = new Opening(database.clock, database.cluster, () => database.nodes)
     const tableScopes = config.scopes === 'tables'
     const statements = dialect.statements({ executor: database.executor, opening, tableScopes }, database)
-    database.dryRunHost = { isProxy: false, statements: () => statements.reasons.top() }
+    database.dryRunHost = { isProxy: false, remedies: dialect.dryRunRemedies, statements: () => statements.reasons.top() }
 
     this.#config = config
     this.#dialect = dialect

@@ -2,6 +2,7 @@
 
 import type { Database } from '../../core/database/database.js'
 import type { NodeStatus } from '../../core/database/node-status.js'
+import type { Remedies } from '../../core/dry-run/advice.js'
 import type { Engine } from '../../core/execution/engine.js'
 import type { Scope } from '../../core/execution/execution-context.js'
 import type { Session, SessionOptions, Tokens } from '../../core/session/session.js'
@@ -50,6 +51,8 @@ export interface SqlDialect<T extends DatabaseTypes> {
   readonly isRemoteRegion?: boolean
   /** Other regions take writes, too. Default false. */
   readonly hasRegions?: boolean
+  /** @internal */
+  readonly dryRunRemedies?: Remedies
   /** `pools` return the pools that emit the events of the nodes' connections. Call them only when there is an event. */
   engine(pools: readonly (() => T['pool'])[]): Engine<T['spec'], NodeOf<T>>
   statements(options: SqlStatementsOptions<T>, core: Core<T>): StatementsOf<T>
