@@ -30,7 +30,7 @@ export const CONNECTION_SCHEMA = [
 ]
 
 /** Runs the statements on one checked-out connection of a new session, and returns the first value of the last one. */
-async function inCheckout(db: Tidemark, ...texts: string[]): Promise<unknown> {
+export async function inCheckout(db: Tidemark, ...texts: string[]): Promise<unknown> {
   const connection = await db.session().pool.promise().getConnection()
   try {
     for (const sql of texts.slice(0, -1)) await connection.query(sql)

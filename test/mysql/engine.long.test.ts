@@ -17,6 +17,7 @@ import { REMOVAL } from '../support/objects-page.js'
 import { tcpProxy } from '../support/tcp-proxy.js'
 import { CONNECTION_SCHEMA, describeConnectionState } from './connection-state.js'
 import { nodeOf, open, PATIENCE_MS, runAll, scalar, untilServedBy } from './open-database.js'
+import { describeReleasedState, RELEASE_SCHEMA } from './released-state.js'
 
 const REPLICA = 'replica-1'
 const READ = 'SELECT v FROM t WHERE id = ?'
@@ -84,7 +85,7 @@ describeEachFlavor('the engine', flavor => {
 
   beforeAll(async () => {
     cluster = await startMysqlCluster({ flavor, replicas: 1 })
-    await runAll(cluster, 'primary', ...SCHEMA, ...CONNECTION_SCHEMA)
+    await runAll(cluster, 'primary', ...SCHEMA, ...CONNECTION_SCHEMA, ...RELEASE_SCHEMA)
     await cluster.caughtUp()
   }, MYSQL_START_MS)
   afterAll(() => cluster?.close())
@@ -233,7 +234,7 @@ describeEachFlavor('the engine', flavor => {
       await db.session().query('INSERT INTO t VALUES (?, 1)', [++ids])
       expect(await cluster.query('primary', READ, [ids])).toEqual([{ v: 1 }])
       await db.session().query('USE other')
-      const logged = log.filter(line => line.includes('getConnection()')).map(line => line.split(' …')[0])
+      const logged = log.filter(line => line.includes('has left session state')).map(line => line.split(' …')[0])
       expect(logged).toEqual(['"USE', '"SET TIME_ZONE', '"SET NAMES', '"START'])
     })
   })
@@ -248,6 +249,38 @@ describeEachFlavor('the engine', flavor => {
     expect(before).toMatch(/^\+03:00 77 shop .*IGNORE_SPACE/)
     await db.session().query("SET @tenant = 'other', group_concat_max_len = 5")
     expect(await scalar(db.session(), state)).toBe(before)
+  })
+
+  describeReleasedState(() => cluster)
+
+  describe('the option for the public key', () => {
+    const withKey = (name: string) => ({ name, url: `${cluster.url(name)}?allowPublicKeyRetrieval=true` })
+    const namedIn = (log: string[]) => log.filter(line => line.includes('public key')).map(line => line.split(' ')[0])
+    const lacking = flavor === 'mysql' ? ['primary'] : []
+
+    test('is missed on a MySQL server if another one has it', async () => {
+      expect(namedIn((await opened({ replicas: [withKey(REPLICA)] })).log)).toEqual(lacking)
+    })
+
+    test('is missed when a server that has it joins', async () => {
+      const { db, log } = await alone()
+      await db.addNode(withKey(REPLICA))
+      await expect.poll(() => namedIn(log)).toEqual(lacking)
+    })
+
+    test.each([true, false])('is not missed if it is %s for all servers', async allowPublicKeyRetrieval => {
+      expect(namedIn((await opened({ pool: { allowPublicKeyRetrieval } })).log)).toEqual([])
+    })
+  })
+
+  test('a dry run does not advise deferBegin', async () => {
+    const lines: string[] = []
+    const { db } = await opened({ useReplicas: false, logger: { info: line => lines.push(line), warn() {} } })
+    await db.session().transaction(async transaction => {
+      for (let id = 0; id < 100; id++) await transaction.query(READ, [id])
+    })
+    await db.close()
+    expect(lines.at(-1)).toContain('Declare those that only read as read-only.')
   })
 
   describeConnectionState(flavor, () => cluster)

@@ -7,6 +7,7 @@ import { type SqlBackground, SqlDatabase, whenStarted } from '../sql/database.js
 import type { SqlDialect } from '../sql/dialect.js'
 import type { QueryOptions } from '../sql/session-options.js'
 import { joiningSpec, type NodeAddress, nodeSpecs, type TidemarkConfig } from './config.js'
+import { watchForMissingKey } from './connections/missing-key.js'
 import { type Driver, loadDriver, requireDriver } from './driver/driver.js'
 import type { Result } from './driver/request.js'
 import { mysqlEngine } from './mysql-engine.js'
@@ -100,6 +101,13 @@ export class Tidemark extends SqlDatabase<Types> {
   }
 }
 
+/** MySQL has neither `deferBegin` nor STABLE functions. */
+const DRY_RUN_REMEDIES = Object.freeze({
+  transaction: 'Declare those that only read as read-only.',
+  'primary-only': 'If a stored function only reads, add the hint /* tidemark: replica */.',
+  'connection-state': "Release connections early, move SET to pool.on('connection'), and qualify table names instead of USE.",
+})
+
 function dialectOf(config: TidemarkConfig, driver: Driver): SqlDialect<Types> {
   const specs = nodeSpecs(config, driver)
   const { store, clock = systemClock } = config
@@ -108,7 +116,10 @@ function dialectOf(config: TidemarkConfig, driver: Driver): SqlDialect<Types> {
     poolIdleMs: ({ options: { connectionLimit = 10, maxIdle = connectionLimit, idleTimeout = 60_000 } }) =>
       maxIdle < connectionLimit ? idleTimeout : Number.POSITIVE_INFINITY,
     engine: pools => mysqlEngine(driver, clock, config, node => forwardEvents(node, pools)),
-    statements: options => new Statements({ ...options }),
+    statements: options => {
+      watchForMissingKey(options.executor)
+      return new Statements({ ...options })
+    },
     store: ({ executor }, _statements, ready) =>
       typeof store === 'function' ? store(storeQuery(executor, driver, ready)) : store,
     markTable: ({ executor }, _statements, ready) => markTable(storeQuery(executor, driver, ready)),
@@ -118,5 +129,6 @@ function dialectOf(config: TidemarkConfig, driver: Driver): SqlDialect<Types> {
     joiningSpec: address => joiningSpec(address, config, driver),
     statusOf: ({ epoch: _, applied, ...status }) => ({ ...status, applied: applied?.toString() }),
     canaryTable,
+    dryRunRemedies: DRY_RUN_REMEDIES,
   }
 }

@@ -33,8 +33,14 @@ export interface Checked {
   locate(): Promise<Observation>
   /** Asks for a position that includes all that this connection has written or read. */
   position(): Promise<Position | undefined>
-  /** Resets the connection, and sets it up again. If a step fails, the connection is cut. */
-  reset(): Promise<void>
+  /**
+   * Resets the connection, and sets it up again. If a step fails, the connection is cut.
+   *
+   * The server's reset keeps the database that USE has selected. `restoresDatabase` returns to that of the login, before the
+   * application's setup can run in a tenant's database. Isolation does not depend on this flag, because the last step fails
+   * unless the server finds the database, user and role of a new connection (`setUp`).
+   */
+  reset(options?: { readonly restoresDatabase: boolean }): Promise<void>
 }
 
 export interface CheckContext {
@@ -94,10 +100,11 @@ async function forApplication(wire: Wire, own: Omit<SetUp, 'reset'>, context: Ch
   // A server that tracks nothing still serves: positions are asked for, and a connection with state is closed.
   const isSetUp = setUpText !== undefined && (await query(setUpText).catch(unlessRefused)) !== undefined
   if (!isSetUp && own.isReadOnly) await query(READ_ONLY)
-  const reset = async () => {
+  const reset: Checked['reset'] = async options => {
     await new Promise<void>((resolve, reject) => wire.connection.reset(error => (error ? reject(error) : resolve())))
     // The server forgets the mode that the driver has asked for, and MySQL also the character set.
     if (values !== undefined) await query(assignment(values))
+    if (options?.restoresDatabase && own.row.db) await query(`USE \`${own.row.db.replaceAll('`', '``')}\``)
     await withoutStacking(wire.connection, async () => {
       context.onConnection!(wire.connection)
       await pendingSetups.get(wire.connection)
@@ -111,8 +118,8 @@ async function forApplication(wire: Wire, own: Omit<SetUp, 'reset'>, context: Ch
     isLogged: isOn(session?.logs ?? '1'),
     settings: own.isReadOnly ? given?.source : own.settings,
     canReset: isSetUp && values !== undefined && !isOn(session!.has_init_connect),
-    reset: () =>
-      reset().catch(error => {
+    reset: options =>
+      reset(options).catch(error => {
         wire.cut(error)
         throw error
       }),

@@ -18,6 +18,8 @@ export interface Lease extends EngineLease {
   readonly checked: Checked
   /** Whether `sql_log_bin` is on, so that replicas get this connection's writes. */
   isLogged(): boolean
+  /** Whether this lease has had no statement of the application yet. */
+  isUnused(): boolean
   /**
    * Sends a statement. Never rejects. Notes what the server says that the statement has left. `isRetryable`: it is a read that
    * may run again if its server shuts down. Default: whether that server is a replica.
@@ -65,6 +67,7 @@ export class PooledLease implements Lease {
   /** Whether the last header has shown an open transaction, or that statements are not committed at once. */
   #isUncommitted = false
   #isGuarded = false
+  #hasChangedDatabase = false
   #isLogged: boolean
   /** The verdicts that are still awaited for statements of this lease. */
   #verdicts: Promise<boolean> | undefined
@@ -88,6 +91,10 @@ export class PooledLease implements Lease {
 
   isLogged(): boolean {
     return this.#isLogged
+  }
+
+  isUnused(): boolean {
+    return this.#traces.isNewLease
   }
 
   send(request: Request, isRetryable = this.writes === undefined): Promise<QueryOutcome> {
@@ -124,6 +131,7 @@ export class PooledLease implements Lease {
     for (const header of (Array.isArray(rows) ? rows : [rows]) as (ResultSetHeader | undefined)[]) {
       if (header?.serverStatus === undefined) continue
       this.#isUncommitted = (header.serverStatus & (IN_TRANSACTION | AUTOCOMMIT)) !== AUTOCOMMIT
+      if (header.stateChanges?.schema) this.#hasChangedDatabase = true
       if (header.insertId) this.#traces.hasId = true
       if (header.stateChanges?.trackStateChange) this.hasState = true
       const logs = header.stateChanges?.systemVariables.sql_log_bin
@@ -132,6 +140,8 @@ export class PooledLease implements Lease {
   }
 
   prepareFor(statement: Statement, reachesCode: ReachesCode, user: unknown, isKept = false): Promise<void> | undefined {
+    // The server reports the change only with `session_track_schema`.
+    if (statement.changesDatabase) this.#hasChangedDatabase = true
     if (statement.state === 'leaves' || reachesCode === true) this.hasState = true
     else if (reachesCode !== false) {
       const earlier = this.#verdicts
@@ -150,13 +160,14 @@ export class PooledLease implements Lease {
     await this.wire.query(READ_ONLY)
   }
 
-  async reset(): Promise<void> {
+  /** Only a release may restore the database. Within a lease, the user's next statement would silently run in another one. */
+  async reset(options?: { readonly restoresDatabase: boolean }): Promise<void> {
     this.hasState = !this.checked.canReset
     this.#isUncommitted = this.#isGuarded = false
     this.#isLogged = this.checked.isLogged
     this.#verdicts = undefined
     this.#traces.cleared()
-    await this.checked.reset()
+    await this.checked.reset(options)
   }
 
   /** Makes the connection what a new one would be. Resolves to false if only a new one will do. */
@@ -164,10 +175,10 @@ export class PooledLease implements Lease {
     if (!this.hasState && (await this.#verdicts)) this.hasState = true
     this.#verdicts = undefined
     if (this.hasState && !this.checked.canReset) return false
-    if (this.hasState) await this.reset()
+    if (this.hasState) await this.reset({ restoresDatabase: this.#hasChangedDatabase })
     else if (this.#isUncommitted || !this.checked.autocommit) await this.wire.query(ROLLBACK)
     if (this.#isGuarded) await this.wire.query(READ_WRITE)
-    this.#isUncommitted = this.#isGuarded = false
+    this.#isUncommitted = this.#isGuarded = this.#hasChangedDatabase = false
     return true
   }
 
@@ -180,6 +191,7 @@ export class PooledLease implements Lease {
     const kept: Lease = {
       ...{ connection, wire, checked, incarnation, writes },
       isLogged: () => this.#isLogged,
+      isUnused: () => this.isUnused(),
       send: (request, isRetryable) => this.send(request, isRetryable),
       prepareFor: (statement, reachesCode, user) => this.prepareFor(statement, reachesCode, user, true),
       leavesState: () => this.leavesState(),

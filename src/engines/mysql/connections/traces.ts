@@ -45,6 +45,10 @@ export class Traces {
     return clearing
   }
 
+  get isNewLease(): boolean {
+    return this.#isNewLease
+  }
+
   released(): void {
     this.#isNewLease = true
   }

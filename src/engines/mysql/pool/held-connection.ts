@@ -78,6 +78,7 @@ export class HeldConnection extends SqlHeldConnection<MysqlTypes, KeptLease> {
     // SET TRANSACTION may still wait for its transaction.
     if (error !== undefined && statement.kind === 'begin') kept.leavesState()
     if (error === undefined) this.#noteState({ input, classified })
+    if (error === undefined && statement.changesDatabase && !kept.isSpoiled) this.#statements.dropped.afterUse(kept)
     this.#hasUncommitted = this.inTransaction && (this.#hasUncommitted || (statement.mayWrite && error === undefined))
     const hasEnded = statement.kind === 'end'
     return {

@@ -2,18 +2,51 @@
 import type { OperatorLog } from '../../../core/events/operator-log.js'
 import type { Lease } from '../connections/lease.js'
 import { IN_TRANSACTION, statusOf } from '../driver/server-status.js'
+import { USER_VARIABLE } from '../statement/expected-state.js'
 import type { Statement } from '../statement/statement.js'
 
 /** Each kind of statement gets one line, up to this many. */
 const MAX_KINDS = 20
 /** The beginning of a statement, without any value. */
 const KIND = /^\s*(set\s+(?:(?:session|local)\s+)?[@\w.]+|\w+)/i
+const MAX_VARIABLES = 100
+const REMEDY = 'Send statements that belong together on one connection from getConnection()'
 
 export class DroppedState {
   readonly #log: OperatorLog
+  readonly #checkedVariables = new Set<string>()
 
   constructor(log: OperatorLog) {
     this.#log = log
+  }
+
+  /**
+   * The first statement of a lease expects this state. The statement that was meant to leave it proves nothing: any INSERT
+   * leaves an id, and any procedure may set a variable. If a promise is returned, the statement waits for it. Never rejects.
+   */
+  beforeFirstStatement(lease: Lease, expects: readonly string[]): Promise<void> | undefined {
+    const builtIn = expects.filter(name => !USER_VARIABLE.test(name))
+    for (const name of builtIn) this.#ofExpected(name)
+
+    // A check would change what ROW_COUNT() returns. And the application's own placeholders may look like variables.
+    if (builtIn.length > 0 || lease.connection.config.queryFormat) return undefined
+
+    const checked = this.#checkedVariables
+    const variables = expects.filter(name => !checked.has(name)).slice(0, MAX_VARIABLES - checked.size)
+    for (const name of variables) checked.add(name)
+    return variables.length === 0 ? undefined : this.#checkVariables(lease, variables)
+  }
+
+  /** Warns if no reset can undo a USE on this connection. */
+  afterUse({ checked }: Lease): void {
+    if (checked.canReset && checked.row.db) return
+    const cause = checked.canReset
+      ? 'a connection cannot return to having no database. Name a default database in the URL'
+      : "this server's connections cannot be reset, usually because of init_connect. Move that setup to pool.on('connection')"
+    this.#log.once(
+      'use-costs-login',
+      `each checkout that runs USE costs a new login, because ${cause}, or qualify the table names instead of running USE`,
+    )
   }
 
   /** A connection is released right after its only statement. */
@@ -27,7 +60,7 @@ export class DroppedState {
     const kind = KIND.exec(sql)?.[1]?.replace(/\s+/g, ' ').toUpperCase()
     this.#log.once(
       { kind: 'dropped-state', subject: kind ?? '', max: MAX_KINDS },
-      `${kind === undefined ? 'a statement' : `"${kind} …"`} has left session state or an open transaction, and its connection was released at once. Tidemark has removed that state, so later statements run without it. Send statements that belong together on one connection from getConnection(). For settings of all connections, use pool.on('connection'). For an ORM's migrations, see docs/recipes/mysql.md`,
+      `${kind === undefined ? 'a statement' : `"${kind} …"`} has left session state or an open transaction, and its connection was released at once. Tidemark has removed that state, so later statements run without it. ${REMEDY}. For settings of all connections, use pool.on('connection'). For an ORM's migrations, see docs/recipes/mysql.md`,
     )
   }
 
@@ -36,6 +69,20 @@ export class DroppedState {
     this.#log.once(
       'released-in-transaction',
       'a connection was released with uncommitted writes, and Tidemark has rolled them back. Commit before the release. If autocommit is off, write on a connection from getConnection(), not by pool.query()',
+    )
+  }
+
+  /** The `connection` event or `init_connect` may set a variable on every connection, so the server is asked, once per name. */
+  async #checkVariables({ wire }: Lease, names: readonly string[]): Promise<void> {
+    const columns = names.map((name, index) => `${name} IS NULL AS v${index}`)
+    const [row] = await wire.query(`SELECT ${columns} LIMIT 1`).catch(() => [])
+    for (const [index, name] of names.entries()) if (row?.[`v${index}`] === '1') this.#ofExpected(name)
+  }
+
+  #ofExpected(name: string): void {
+    this.#log.once(
+      { kind: 'expected-state', subject: name, max: MAX_KINDS },
+      `"${name}" needs the session state of an earlier statement, but that statement's connection was released. Tidemark removes such state, so the result can be NULL, 0 or empty. ${REMEDY}`,
     )
   }
 }

@@ -13,7 +13,7 @@ import type { QueryOptions } from '../../sql/query-options.js'
 import { skim } from '../../sql/skim.js'
 import type { Input } from '../../sql/sql-types.js'
 import { type PendingStatement, PrimaryNeeded, SqlStatements, type SqlStatementsOptions } from '../../sql/statements.js'
-import { CodeWatch, type CodeWatchContext } from '../connections/code-watch.js'
+import { CodeWatch, type CodeWatchContext, type ReachesCode } from '../connections/code-watch.js'
 import type { Lease } from '../connections/lease.js'
 import type { MysqlNode } from '../connections/mysql-node.js'
 import { UnreplicatedTables } from '../connections/unreplicated-tables.js'
@@ -116,7 +116,7 @@ export class Statements extends SqlStatements<MysqlTypes> {
     }
     const mayCommit = lease.writes !== undefined && !guards && (statement.mayWrite || reachesCode !== false)
     if (mayCommit && this.executor.commitWait !== undefined) request.holdRows?.()
-    let before = lease.prepareFor(statement, reachesCode, user)
+    let before = this.#prepare(lease, statement, reachesCode, user)
     if (guards && reachesCode !== false && !lease.checked.isReadOnly) {
       const unguarded = (error: unknown) => Promise.reject(isServerError(error) ? new PrimaryNeeded('needs-primary') : error)
       before = Promise.resolve(before).then(() => lease.guard().catch(unguarded))
@@ -128,6 +128,13 @@ export class Statements extends SqlStatements<MysqlTypes> {
           () => lease.send(request, isRetryable),
           error => ({ error }),
         )
+  }
+
+  #prepare(lease: Lease, statement: Statement, reachesCode: ReachesCode, user: Scope): Promise<void> | undefined {
+    const { expects } = statement
+    const checking = expects !== undefined && lease.isUnused() ? this.dropped.beforeFirstStatement(lease, expects) : undefined
+    if (checking === undefined) return lease.prepareFor(statement, reachesCode, user)
+    return checking.then(() => lease.prepareFor(statement, reachesCode, user))
   }
 
   isPlainRead({ statement, onlyReads }: Classified, sentAt?: number): boolean | Promise<boolean> {

@@ -4,6 +4,7 @@
  */
 import { hintIn } from '../../sql/hint.js'
 import { DEFINITIONS, HARMLESS, LOOKS_BACK, READS_STATE, REPLICATED_LISTS, SERVER_SCHEMAS } from './builtins.js'
+import { expectedState } from './expected-state.js'
 import type { Statement } from './statement.js'
 import { ESCAPED_QUOTE, type Token, tokenize } from './tokenize.js'
 
@@ -59,7 +60,15 @@ export function analyse(text: string, lacking: ReadonlySet<string>): Statement {
   const isHarmless = (statement.kind === 'session' || statement.kind === 'read') && !statement.mayWrite
   const onlyChangesSession = isHarmless && words?.some(word => /^(from|table|get_lock)$/.test(word)) === false
   const writesNothing = isHarmless && statement.kind === 'session'
-  return { ...statement, words, onlyChangesSession, writesNothing, hint: hints.includes('primary') ? 'primary' : hints[0] }
+  const expects = expectedState(accepted[0]!.statements[0]!)
+  return {
+    ...statement,
+    words,
+    expects,
+    onlyChangesSession,
+    writesNothing,
+    hint: hints.includes('primary') ? 'primary' : hints[0],
+  }
 }
 
 function wordsOf(readings: readonly (readonly (readonly Token[])[])[]): readonly string[] | undefined {
@@ -131,7 +140,7 @@ function analyseOne(tokens: readonly Token[]): Statement {
     case 'set':
       return analyseSet(tokens)
     case 'use':
-      return onPrimary(it, { kind: 'session', ...LEAVES })
+      return onPrimary(it, { kind: 'session', ...LEAVES, changesDatabase: true })
     case 'savepoint':
     case 'release':
       return onPrimary(it, { kind: 'session' })

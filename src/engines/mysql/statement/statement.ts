@@ -35,6 +35,8 @@ export interface Statement {
   readonly leavesState: boolean
   /** Whether the text shows what the statement before it has done: `FOUND_ROWS()`, `SHOW WARNINGS` and the like. */
   readonly looksBack: boolean
+  /** @internal What the text expects of earlier statements on its connection, such as `LAST_INSERT_ID()` or `@total`. Default: nothing. */
+  readonly expects?: readonly string[] | undefined
   /** Whether the text is SET TRANSACTION for the next transaction alone. */
   readonly setsNextTransaction: boolean
   /** For a `begin` and for SET TRANSACTION: whether the text says READ ONLY. */
@@ -55,6 +57,8 @@ export interface Statement {
   readonly isSkimmed?: boolean
   readonly isMulti: boolean
   readonly changesCatalog: boolean
+  /** @internal Whether the text begins with USE. Default false. */
+  readonly changesDatabase?: boolean
   /** The server that a comment asks for: `tidemark: primary` or `tidemark: replica`. */
   readonly hint: 'primary' | 'replica' | undefined
 }

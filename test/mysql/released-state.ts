@@ -1,0 +1,107 @@
+/** What a release does to a tenant's database, and the warnings about state that a statement expects in vain. */
+import { describe, expect, onTestFinished, test } from 'vitest'
+import type { TidemarkConfig } from '../../src/engines/mysql/index.js'
+import type { Cluster } from '../../src/testing/index.js'
+import { inCheckout } from './connection-state.js'
+import { open, runAll, scalar } from './open-database.js'
+
+const ID = 'SELECT CONNECTION_ID()'
+
+export const RELEASE_SCHEMA = [
+  'CREATE DATABASE `größe``.?`',
+  'CREATE PROCEDURE price_of(OUT price int) SET price = 42, @hidden = 1',
+]
+
+/** Needs {@link RELEASE_SCHEMA}, the table `orders`, and the database `other`. */
+export function describeReleasedState(clusterOf: () => Cluster): void {
+  const alone = async (config?: TidemarkConfig) => {
+    const log: string[] = []
+    const logger = { warn: (line: string) => /\bUSE\b|session state/.test(line) && log.push(line) }
+    const pool = { connectionLimit: 1, multipleStatements: true }
+    const { db } = await open(clusterOf(), { replicas: [], pool, logger, ...config })
+    return { db, log }
+  }
+  const urlWith = (database: string) => clusterOf().url('primary').replace(/app$/, encodeURIComponent(database))
+
+  describe('after USE', () => {
+    test.each([
+      ['app', ['USE other']],
+      ['app', ['DO 1; USE other']],
+      ['app', ['SET session_track_schema = OFF', 'USE other']],
+      ['größe`.?', ['USE other', 'SET NAMES latin1']],
+    ])('the next user gets the same connection in %s: %j', async (database, texts) => {
+      const { db, log } = await alone({ primary: urlWith(database) })
+      const id = await inCheckout(db, ID)
+
+      for (let round = 0; round < 2; round++) {
+        expect(await inCheckout(db, ...texts, 'SELECT DATABASE()')).toBe('other')
+        expect([await inCheckout(db, ID), await scalar(db.session(), 'SELECT DATABASE()')]).toEqual([id, database])
+      }
+      expect(log).toEqual([])
+    })
+
+    test('the connection event does not run in the tenant’s database', async () => {
+      const { db } = await alone()
+      const databases: unknown[] = []
+      db.pool.on('connection', connection => connection.query('SELECT DATABASE() AS db', (_, rows) => databases.push(rows)))
+
+      await inCheckout(db, 'USE other', ID)
+      await inCheckout(db, ID)
+      expect(databases.flat()).toContainEqual({ db: 'app' })
+      expect(databases.flat()).not.toContainEqual({ db: 'other' })
+    })
+
+    test('that Tidemark has not noticed, the next user gets a new connection', async () => {
+      const { db } = await alone()
+      const id = await inCheckout(db, 'SET session_track_schema = OFF', '/*! USE other */', ID)
+      expect(await inCheckout(db, `SELECT CONCAT(DATABASE(), CONNECTION_ID() = ${id})`)).toBe('app0')
+    })
+
+    test('without a default database, the next user has none, and the log names the cost', async () => {
+      const { db, log } = await alone({ primary: urlWith('') })
+      await inCheckout(db, 'USE other', ID)
+      expect(await inCheckout(db, 'SELECT DATABASE()')).toBe(null)
+      expect(log).toEqual([expect.stringMatching(/USE costs a new login.*Name a default database/)])
+    })
+
+    test('with init_connect, the log names the cost', async () => {
+      await runAll(clusterOf(), 'primary', "SET GLOBAL init_connect = 'DO 1'")
+      onTestFinished(() => runAll(clusterOf(), 'primary', "SET GLOBAL init_connect = ''"))
+      const { db, log } = await alone()
+      await inCheckout(db, 'USE other', ID)
+      expect(log).toEqual([expect.stringMatching(/USE costs a new login.*init_connect/)])
+    })
+  })
+
+  describe.each([
+    ['@price', 'CALL price_of(@price)'],
+    ['@hidden', 'CALL price_of(@price)'],
+    ['LAST_INSERT_ID()', 'INSERT INTO orders (code) VALUES (UUID())'],
+    ['FOUND_ROWS()', 'SELECT id FROM orders'],
+  ])('a statement that expects %s', (name, first) => {
+    const texts = [first, `SELECT ${name}`]
+
+    test.each(['the pool', 'a checkout per statement'])('is logged once through %s', async path => {
+      const { db, log } = await alone()
+      const pool = db.session().pool.promise()
+      for (const sql of [...texts, ...texts]) {
+        const connection = path === 'the pool' ? undefined : await pool.getConnection()
+        await (connection ?? pool).query(sql)
+        connection?.release()
+      }
+      expect(log).toEqual([expect.stringContaining(`"${name}" needs the session state`)])
+    })
+
+    test('gets it without a warning on one connection', async () => {
+      const { db, log } = await alone()
+      expect(await inCheckout(db, ...texts)).toBeGreaterThan(0)
+      expect(log).toEqual([])
+    })
+  })
+
+  test('a statement that expects a variable of the connection event is not logged', async () => {
+    const { db, log } = await alone()
+    db.pool.on('connection', connection => connection.query("SET @tenant = 'shop'"))
+    expect([await scalar(db.session(), 'SELECT @tenant'), log]).toEqual(['shop', []])
+  })
+}
