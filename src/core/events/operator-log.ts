@@ -4,7 +4,7 @@ import { DEFAULT_NAME, publish } from './events.js'
 
 /** A logger such as `console` or pino. Each call has a single string argument. */
 export interface Logger {
-  /** Logs recovery from an earlier problem, and the result of a dry run. Without this method, only problems are logged. */
+  /** Logs recovery from an earlier problem, and the result of a dry run. Without it, that result goes to `log`, if any. */
   info?(message: string): void
   /** Logs a problem that an operator should know about or fix. */
   warn(message: string): void

@@ -12,7 +12,7 @@ export const PRIMARY_REASONS = Object.freeze({
   'no-token': 'its client has credentials or a user, and sent no token, or its token cookie has expired',
   'outlives-request': 'it runs in a WebSocket, in an event stream or after the response, so it must see every commit',
   'late-writes': 'a WebSocket, a stream or a burst of its client may still write, so it must see every commit',
-  transaction: 'its transaction may write, or is pinned to the primary. With deferBegin, its first reads may use a replica',
+  transaction: 'its transaction may write, or is pinned to the primary. On PostgreSQL, deferBegin offloads its first reads',
   isolation: 'its isolation level needs the primary',
   'primary-only': 'the statement takes a lock, calls a volatile function, or uses an object that only the primary has',
   'catalog-pending': 'Tidemark has not yet looked up its tables and functions in the catalog',
