@@ -13,7 +13,7 @@ export const SWITCHOVER_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/core/write/writes.ts', [
     [
       'sent-write-repeated',
-      '!mayWrite && retry.mayResendAfter',
+      'consequences.mayRetry && retry.mayResendAfter',
       'retry.mayResendAfter',
       simulated('a write whose answer is lost is not sent again'),
     ],

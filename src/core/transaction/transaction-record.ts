@@ -12,6 +12,7 @@ import type { KeptWrite } from '../routing/session-cache.js'
 import type { WritePolicy } from '../routing/write-policy.js'
 import type { Session } from '../session/session.js'
 import type { ScopeId } from '../token/scope.js'
+import { type Consequences, declaredConsequences } from '../write/consequences.js'
 import type { StatementFacts, Step, StepAnswer } from './transaction-steps.js'
 
 type Rows = StepAnswer<unknown>['rows']
@@ -19,8 +20,8 @@ type Rows = StepAnswer<unknown>['rows']
 export class TransactionRecord<L extends Lease> {
   readonly sessions = new Set<Session>()
   mayHaveWritten = false
-  /** Whether `WriteOptions.writesNothing` holds for all statements so far. */
-  writesNothing = true
+  /** Whether `Consequences.getsPolicy` holds for any statement so far. */
+  getsPolicy = false
   /**
    * The write policy of the last statement that may have written, even if an earlier one was stricter. It delays the answer to
    * the COMMIT until enough nodes have applied the commit.
@@ -42,18 +43,18 @@ export class TransactionRecord<L extends Lease> {
   }
 
   /** To be called before a statement is sent. */
-  add({ statement, standby, session, scopes, writePolicy = session?.writePolicy, onlySets, writesNothing }: Step): void {
+  add(step: Step): void {
+    const { session, scopes, writePolicy = session?.writePolicy, consequences = declaredBy(step) } = step
     if (session !== undefined) this.sessions.add(session)
 
-    // A `session` statement counts as a write, too: FETCH runs the query of its cursor.
-    if (standby || statement.kind === 'begin' || statement.kind === 'end') return
+    if (!consequences.recordsPosition) return
     this.mayHaveWritten = true
-    if (!writesNothing) {
-      this.writesNothing = false
+    if (consequences.getsPolicy) {
+      this.getsPolicy = true
       this.policy = policyOf(writePolicy, this.#context)
     }
 
-    const wantsCommitWait = waitsWith(writePolicy) && onlySets !== true
+    const wantsCommitWait = waitsWith(writePolicy) && consequences.isHeld
     if (wantsCommitWait) this.#context.onUnheldWrite?.()
     this.mustWait ||= wantsCommitWait && this.#context.commitWaitMs !== undefined
 
@@ -124,7 +125,11 @@ export class TransactionRecord<L extends Lease> {
     this.scopes = new Set()
     this.policy = undefined
     this.mayHaveWritten = false
-    this.writesNothing = true
+    this.getsPolicy = false
     this.mustWait = false
   }
+}
+
+function declaredBy({ statement: { kind }, standby, onlySets }: Step): Consequences {
+  return declaredConsequences({ mayWrite: !standby && kind !== 'begin' && kind !== 'end', onlySets })
 }

@@ -7,6 +7,7 @@ import type { WritePolicy } from '../routing/write-policy.js'
 import type { Session } from '../session/session.js'
 import type { TokenlessGuarantee } from '../token/history.js'
 import type { ScopeId } from '../token/scope.js'
+import type { Consequences } from '../write/consequences.js'
 
 /** What a transaction needs to know of an engine's connections. */
 export interface TransactionLink<L extends Lease, K extends L = L> {
@@ -61,8 +62,8 @@ export interface Step {
   readonly writePolicy?: WritePolicy | undefined
   /** Whether it only changes a setting or a savepoint, and so gives commit wait nothing to wait for. Default false. */
   readonly onlySets?: boolean | undefined
-  /** @internal See `WriteOptions.writesNothing`. */
-  readonly writesNothing?: boolean | undefined
+  /** @internal Default: by `statement`, `standby` and `onlySets`. */
+  readonly consequences?: Consequences
   /** Whether the text may commit, even if a transaction is open afterwards. Default: by {@link StatementFacts}. */
   readonly mayCommit?: boolean | undefined
   /** The key under which the session cache keeps the rows of a write, if the transaction commits. Default: none. */

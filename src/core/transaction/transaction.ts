@@ -357,7 +357,7 @@ export class Transaction<L extends Lease, K extends L = L> {
     // 4. Give the position to the sessions. A ROLLBACK TO may have undone the statement of a staged value, so it drops them all.
     const putStaged = isUndone || !isOpen ? record.takeStaged() : undefined
     const authors = isUndone || isOpen ? undefined : [...record.sessions]
-    const writers = authors && record.writesNothing ? [] : authors
+    const writers = authors && !record.getsPolicy ? [] : authors
     const { policy } = record
     if (recordsEnd) await this.#enter(position, sentAt, !isUndone)
     putStaged?.(isUndone ? undefined : endPosition)

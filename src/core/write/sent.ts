@@ -11,7 +11,7 @@ export interface Sent<R> {
   readonly error?: unknown
   /** A read-only server or a pooler has refused the whole statement, so it changed nothing and may be retried. Default false. */
   readonly isRefused?: boolean
-  /** @internal As `WriteOptions.writesNothing`, for an engine that knows this only afterwards. */
+  /** @internal Withdraws `Consequences.getsPolicy`, for an engine that learns only afterwards that nothing was written. */
   readonly wroteNothing?: boolean
   /**
    * A position that includes the write, if the write was committed. `undefined`: not known. Then the session does not

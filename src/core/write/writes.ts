@@ -44,7 +44,7 @@ import { requestBookmarkOf } from '../read/request-order.js'
 import { type Fence, NO_FENCE } from '../routing/fence.js'
 import { primaryReasonFor } from '../routing/outcome-of.js'
 import type { KeptWrite } from '../routing/session-cache.js'
-import type { WritePolicy } from '../routing/write-policy.js'
+import { COMMITTED, type WritePolicy } from '../routing/write-policy.js'
 import { type Bookmark, type Seen, type Source, sourceOf } from '../session/bookmark.js'
 import type { LastWrite } from '../session/last-write.js'
 import type { ReadNeeds } from '../session/request-needs.js'
@@ -52,6 +52,7 @@ import type { Session } from '../session/session.js'
 import { untilAborted } from '../support/until-aborted.js'
 import type { ScopeId } from '../token/scope.js'
 import type { Commits } from './commits.js'
+import { type Consequences, declaredConsequences } from './consequences.js'
 import { lost, type Sent, unanswered } from './sent.js'
 
 export interface WriteOptions<R, L extends Lease = Lease> {
@@ -77,15 +78,10 @@ export interface WriteOptions<R, L extends Lease = Lease> {
   readonly needs?: ReadNeeds
   /** The statement may write, so its acknowledgement waits for the write policy. Default: true, unless `isRead` is set. */
   readonly mayWrite?: boolean
-  /**
-   * @internal It changes no data, like SET or a lock, so it gets no write policy and is not the session's `lastWrite`. A policy
-   * would fail it whenever a replica lacks the writes of others. Its position still counts, because a lock reveals commits.
-   */
-  readonly writesNothing?: boolean | undefined
   /** The statement looks like a read, and may write only because the engine has not classified it yet. Default false. */
   readonly isPending?: boolean | undefined
-  /** @internal It may write only because it is too long to parse. It is not counted as a write. */
-  readonly isSkimmedRead?: boolean | undefined
+  /** @internal Takes the place of `mayWrite` and `isPending`. */
+  readonly consequences?: Consequences
   /** Why the replica that was tried first did not serve. Default: no replica was tried. */
   readonly fallback?: FallbackReason | undefined
   /** Why such a read runs on the primary. By default it follows from `fallback`. */
@@ -130,8 +126,7 @@ interface WriteRequest<R, L extends Lease> {
   readonly options: WriteOptions<R, L>
   readonly session: Session | undefined
   readonly isRead: boolean
-  /** Also true for a read that calls a function which may write. */
-  readonly mayWrite: boolean
+  readonly consequences: Consequences
   /** Set only for a read. */
   readonly needs: ReadNeeds | undefined
   readonly fence: Fence
@@ -156,7 +151,7 @@ interface Attempt<L extends Lease> extends NodeLease<L> {
 
 /** Whether a statement that has failed after it was sent may run again, on the next primary. It must have changed nothing. */
 async function mayStartOver<R>(
-  { options, mayWrite }: WriteRequest<R, Lease>,
+  { options, consequences }: WriteRequest<R, Lease>,
   sent: Sent<R>,
   retry: FailoverRetry,
 ): Promise<boolean> {
@@ -165,7 +160,7 @@ async function mayStartOver<R>(
   if (on !== undefined || isStream) return false
 
   if (sent.isRefused) return retry.afterRefusal(signal)
-  return !mayWrite && retry.mayResendAfter(sent.error) && retry.afterError(sent.error, signal)
+  return consequences.mayRetry && retry.mayResendAfter(sent.error) && retry.afterError(sent.error, signal)
 }
 
 export class Writes<L extends Lease, N extends EngineNode<L>> {
@@ -260,11 +255,11 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     needs: ReadNeeds | undefined,
     fence: Fence,
   ): WriteRequest<R, L> {
-    const { isRead = false, mayWrite = !isRead } = options
-    const ownPolicy = options.writePolicy ?? session?.writePolicy
-    const policy = mayWrite && !options.writesNothing ? policyOf(ownPolicy, this.#context) : undefined
-    const wantsCommitWait = mayWrite && waitsWith(ownPolicy)
-    return { options, session, isRead, mayWrite, needs, fence, policy, wantsCommitWait }
+    const { isRead = false, consequences = declaredConsequences(options) } = options
+    const ownPolicy = consequences.isHeld ? (options.writePolicy ?? session?.writePolicy) : COMMITTED
+    const policy = consequences.getsPolicy ? policyOf(ownPolicy, this.#context) : undefined
+    const wantsCommitWait = waitsWith(ownPolicy)
+    return { options, session, isRead, consequences, needs, fence, policy, wantsCommitWait }
   }
 
   /** Returns a free connection, unless the request must wait out a failover. */
@@ -312,9 +307,9 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     }
   }
 
-  #planFor<R>({ session, mayWrite, needs, fence, policy, wantsCommitWait }: WriteRequest<R, L>): WritePlan {
+  #planFor<R>({ session, consequences, needs, fence, policy, wantsCommitWait }: WriteRequest<R, L>): WritePlan {
     const waitsForReplicas = policy !== undefined || (wantsCommitWait && this.#commitWait !== undefined)
-    const sessionNeedsPosition = session !== undefined && (mayWrite || needsPosition(session, fence, needs))
+    const sessionNeedsPosition = session !== undefined && (consequences.recordsPosition || needsPosition(session, fence, needs))
     return { capture: waitsForReplicas || sessionNeedsPosition, policy }
   }
 
@@ -323,12 +318,12 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
    * so. For a statement that changes nothing, `undefined` tells the caller to retry it on the new primary.
    */
   async #send<R>(
-    { options, mayWrite }: WriteRequest<R, L>,
+    { options, consequences }: WriteRequest<R, L>,
     { lease, node, plan }: Attempt<L>,
     send: SendWrite<L, R>,
     retry: FailoverRetry,
   ): Promise<Sent<R> | undefined> {
-    const canMove = !mayWrite && options.on === undefined
+    const canMove = consequences.mayRetry && options.on === undefined
 
     node.inFlight++
     const use = this.#inFlight.enter(node, lease, canMove)
@@ -361,12 +356,12 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
 
   /** Notes that the caller has seen the primary's data. Returns a promise if commit wait holds the answer. */
   #startCommitWait<R>(request: WriteRequest<R, L>, attempt: Attempt<L>, { captured }: Sent<R>): Promise<LastWrite> | undefined {
-    const { options, session, isRead, wantsCommitWait } = request
+    const { session, isRead, consequences, wantsCommitWait } = request
     const { bookmark, source, seen } = attempt
 
     if (wantsCommitWait && !isRead) this.#context.onUnheldWrite?.()
     if (bookmark !== undefined) this.#callers.sawPrimary(bookmark, source, captured, seen)
-    return wantsCommitWait ? this.#commitWait?.hold(captured, session && [session], options.isPending) : undefined
+    return wantsCommitWait ? this.#commitWait?.hold(captured, session && [session], consequences.isPrecaution) : undefined
   }
 
   /** Reports an error of the node, or counts a read that it has served. */
@@ -391,7 +386,7 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
 
   /** Gives the position to the session, and the rows to the session cache. Returns a promise while the token store writes. */
   #recordCommit<R>(request: WriteRequest<R, L>, attempt: Attempt<L>, sent: Sent<R>): Promise<void> | undefined {
-    const { options, session, mayWrite } = request
+    const { options, session, consequences } = request
     const { lease, node, plan, sentAt, cacheWrite } = attempt
     const { captured, error, result } = sent
 
@@ -402,9 +397,9 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
       node,
       sentAt,
       lineage: lease.writes,
-      acknowledged: mayWrite && error === undefined,
-      isPending: options.isPending,
-      isSkimmedRead: options.isSkimmedRead,
+      acknowledged: consequences.recordsPosition && error === undefined,
+      isPending: consequences.isPrecaution,
+      isSkimmedRead: !consequences.countsWrite,
     }
     const stored = plan.capture ? this.#commits.entered(session, captured, options.scopes, commit) : undefined
 
@@ -421,10 +416,10 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     sent: Sent<R>,
     held: Promise<LastWrite> | undefined,
   ): Promise<void> | undefined {
-    const { options, session, mayWrite, policy } = request
-    if (!mayWrite) return undefined
+    const { options, session, consequences, policy } = request
+    if (!consequences.recordsPosition) return undefined
 
-    const wroteNothing = options.writesNothing || sent.wroteNothing
+    const wroteNothing = !consequences.getsPolicy || sent.wroteNothing
     const sessions = session === undefined || wroteNothing ? [] : [session]
     return this.#commits.acknowledged(sessions, sent.captured, wroteNothing ? undefined : policy, options.signal, held)
   }

@@ -11,6 +11,7 @@ import type { Scope } from '../../core/execution/execution-context.js'
 import type { Session } from '../../core/session/session.js'
 import type { Transaction } from '../../core/transaction/transaction.js'
 import type { Step, StepAnswer, StepOutcome, StepPlan } from '../../core/transaction/transaction-steps.js'
+import { consequencesOf } from './consequences.js'
 import { type DryRunStatement, DryRunTransaction } from './dry-run-refusals.js'
 import { NeedsPrimaryError, whyPrimary } from './needs-primary-error.js'
 import { primaryReasonOf } from './primary-reason-of.js'
@@ -209,15 +210,13 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
     statement: ClientStatement<T>,
     send: (onEnd: () => void) => Promise<StepAnswer<unknown>>,
   ): Promise<unknown> {
-    const outcome = await this.transaction.stream(this.#stepOf(statement, undefined, false), send)
+    const step = this.#stepOf(statement, undefined, false)
+    const outcome = await this.transaction.stream(step, send)
     this.ended(statement.classified, outcome)
     if (outcome.served !== undefined)
       this.#statements.noteServed(statement.scope, this.#statements.textOf(statement.input), outcome.served)
     if (outcome.error !== undefined) return outcome.error
-
-    // A read or a FETCH only might write, and the policy would fail it whenever a replica lags behind the writes of others.
-    const { kind } = statement.classified.statement
-    if (kind === 'read' || kind === 'session') return undefined
+    if (step.consequences?.getsPolicy === 'in-transaction') return undefined
 
     return outcome.acknowledge?.(statement.options.signal)?.catch((notApplied: unknown) => notApplied)
   }
@@ -292,14 +291,13 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
       session: sessionOf(scope),
       scopes: standby ? undefined : this.#statements.scopesOf(classified, options),
       writePolicy: options.writePolicy,
-      writesNothing: this.#statements.writesNothing(classified),
+      consequences: consequencesOf(classified, { path: text === undefined ? 'cursor' : 'kept', standby, hasCommitWait }),
       cache: options.cache,
       reason: sent.reason ?? (this.onPrimary && !this.inTransaction ? primaryReasonOf(sent, true, text) : undefined),
       guarantee: options.guarantee ?? (scope === 'latest' || scope === 'commit-wait' ? scope : undefined),
       isOwn,
       canMove,
       isStream: isStream(sent.input),
-      onlySets: hasCommitWait ? statement.onlyChangesSession : undefined,
       mayCommit: hasCommitWait ? this.mayCommit(classified, text) : undefined,
     }
   }

@@ -11,13 +11,13 @@ import type { Node } from '../../core/node/node.js'
 import type { OwnValue } from '../../core/read/own-values.js'
 import type { SendRead } from '../../core/read/reads.js'
 import { readSoonest } from '../../core/regions/read-soonest.js'
-import { COMMITTED } from '../../core/routing/write-policy.js'
 import type { Session } from '../../core/session/session.js'
 import { untilAborted } from '../../core/support/until-aborted.js'
 import { type ScopeId, scopeIds } from '../../core/token/scope.js'
 import type { SendWrite, WriteOptions } from '../../core/write/writes.js'
 import type { BeginDeferral } from './begin-deferral.js'
 import type { Classifier } from './classified.js'
+import { consequencesOf } from './consequences.js'
 import { DryRunRefusals } from './dry-run-refusals.js'
 import type { Opening } from './opening.js'
 import { primaryReasonOf } from './primary-reason-of.js'
@@ -163,11 +163,6 @@ export abstract class SqlStatements<T extends SqlTypes> {
    */
   abstract isPlainRead(classified: T['classified'], sentAt?: number): boolean | Promise<boolean>
 
-  /** See `WriteOptions.writesNothing`. */
-  writesNothing({ statement, onlyReads }: T['classified']): boolean {
-    return statement.writesNothing === true || onlyReads === true
-  }
-
   /** Whether the error proves that no part of the statement has run: see `Sent.isRefused`. */
   abstract isRefusal(error: unknown, classified: T['classified'], input: Input<T>): boolean
 
@@ -281,18 +276,14 @@ export abstract class SqlStatements<T extends SqlTypes> {
     return this.write(scope, statement, {
       on,
       signal: options.signal ?? (options as CallersOptions)[WAIT_SIGNAL],
-      writePolicy: classified.statement.onlyChangesSession && fallback === undefined ? COMMITTED : options.writePolicy,
+      writePolicy: options.writePolicy,
       bookmark: (options as CallersOptions).bookmark,
       isStream: isStream(statement.input),
       // The caller declared this statement a read, but a replica refused it. So we do not know which tables it writes.
       scopes: fallback === 'needs-primary' ? undefined : this.scopesOf(classified, options),
       isRead,
       guarantee: options.guarantee,
-      // A SELECT that calls a function may write. So may a statement that a replica has refused.
-      mayWrite: !isRead || classified.onlyReads !== true,
-      writesNothing: fallback !== 'needs-primary' && this.writesNothing(classified),
-      isPending: isRead && (classified.isPending || classified.statement.isSkimmed),
-      isSkimmedRead: isRead && classified.statement.isSkimmed,
+      consequences: consequencesOf(classified, { path: 'single', fallback }),
       fallback,
       reason: isRead ? (reason ?? primaryReasonOf({ classified, scope, options }, on !== undefined)) : undefined,
       onServed: isRead ? outcome => this.noteServed(scope, text, outcome) : undefined,

@@ -3,6 +3,7 @@ import { countPrimaryRead } from '../../core/read/read-on-primary.js'
 import type { Classified } from '../../engines/postgres/statement/classified.js'
 import { UNKNOWN_SETTINGS_WARNING } from '../../engines/postgres/statement/session-use.js'
 import { pinsTransaction } from '../../engines/postgres/transaction-rule.js'
+import { consequencesOf } from '../../engines/sql/consequences.js'
 import { logLongRead } from '../../engines/sql/skim.js'
 import type { ServerConnection } from '../backend/server-connection.js'
 import type { WireStep } from '../backend/step.js'
@@ -93,8 +94,8 @@ class PrimaryRequest {
     }
 
     for (const text of shape.statements) {
-      const mayWrite = this.#noteStatement(step, text)
-      writes ||= mayWrite
+      const isHeld = this.#noteStatement(step, text)
+      writes ||= isHeld
     }
     if (step.type === FRONT.query) state.resets = shape.resets
 
@@ -105,11 +106,11 @@ class PrimaryRequest {
     this.#noteToken(step, shape)
   }
 
-  /** Returns whether the statement may write. */
+  /** Returns whether commit wait holds the statement. */
   #noteStatement(step: WireStep, text: string): boolean {
     const { state } = this.#client
     const classified = state.classify(text)
-    const { kind, sets, takesSnapshot, declaresCursor, onlyChangesSession } = classified.statement
+    const { kind, sets, takesSnapshot, onlyChangesSession } = classified.statement
     state.noteStatement(text, classified)
 
     // A SET does not pin: the transaction stays open on the primary, so it keeps the setting.
@@ -118,18 +119,15 @@ class PrimaryRequest {
     this.#pins ||= pins
     this.#showsData ||= takesSnapshot && !onlyChangesSession && !readsNoTable(classified)
 
-    // Only a migration can have made such a read a write. Its own client would see that write, and nobody waits.
-    const wasPlainRead = classified.wasPlain && classified.onlyReads
-    const mayTouchRows = !onlyChangesSession && (kind !== 'session' || takesSnapshot)
-    const mayWrite = !wasPlainRead && pins && mayTouchRows
-    if (wasPlainRead) step.write = 'skips-wait'
-    if (mayWrite) step.countsAsWrite ||= kind !== 'read' && !declaresCursor
+    const { recordsPosition, isHeld, countsWrite } = consequencesOf(classified, { path: 'proxy', pins })
+    if (recordsPosition && !isHeld) step.write = 'skips-wait'
+    step.countsAsWrite ||= countsWrite
 
     if (countsAsRead(classified)) {
       this.#warnOfLostOffload(classified)
       this.#countRead(text.trim())
     }
-    return mayWrite
+    return isHeld
   }
 
   #warnOfLostOffload({ statement, standby, readsSettings, wasPlain }: Classified): void {

@@ -8,6 +8,7 @@ import type { SendRead } from '../../../core/read/reads.js'
 import type { Sent } from '../../../core/write/sent.js'
 import type { SendWrite, WriteOptions, WritePlan } from '../../../core/write/writes.js'
 import type { Classifier as SqlClassifier } from '../../sql/classified.js'
+import { consequencesOf, SINGLE } from '../../sql/consequences.js'
 import { Interrupt } from '../../sql/interrupt.js'
 import type { QueryOptions } from '../../sql/query-options.js'
 import { skim } from '../../sql/skim.js'
@@ -137,9 +138,9 @@ export class Statements extends SqlStatements<MysqlTypes> {
     return checking.then(() => lease.prepareFor(statement, reachesCode, user))
   }
 
-  isPlainRead({ statement, onlyReads }: Classified, sentAt?: number): boolean | Promise<boolean> {
-    if (statement.kind !== 'read' || onlyReads !== true) return false
-    const reachesCode = this.#code.reachesCode(statement, sentAt)
+  isPlainRead(classified: Classified, sentAt?: number): boolean | Promise<boolean> {
+    if (!consequencesOf(classified, SINGLE).mayRetry) return false
+    const reachesCode = this.#code.reachesCode(classified.statement, sentAt)
     return typeof reachesCode === 'boolean' ? !reachesCode : reachesCode.then(reaches => !reaches)
   }
 
@@ -169,12 +170,14 @@ export class Statements extends SqlStatements<MysqlTypes> {
     const tracksWrites = typeof scope === 'object' || this.executor.commitWait !== undefined
     const mayRetry = on === undefined && this.executor.failover.limitMs > 0
     const mayHideWrite =
-      classified.onlyReads && (tracksWrites || mayRetry) && this.#code.reachesCode(classified.statement) !== false
+      options.consequences?.mayRetry === true &&
+      (tracksWrites || mayRetry) &&
+      this.#code.reachesCode(classified.statement) !== false
     const guards = mayHideWrite && on === undefined
     const send = (lease: Lease, node: Node, plan: WritePlan) => this.#sendWrite(scope, statement, lease, node, plan, guards)
     if (!mayHideWrite) return { send, options }
     if (!guards) {
-      const asWrite = { ...options, mayWrite: true, isPending: true, writesNothing: false }
+      const asWrite = { ...options, consequences: consequencesOf(classified, { path: 'single', isUnguarded: true }) }
       return { send: this.#checkingForViews(classified.statement, send), options: asWrite }
     }
     const recover = (error: unknown) =>

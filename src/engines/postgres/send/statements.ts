@@ -8,6 +8,7 @@ import { COMMITTED } from '../../../core/routing/write-policy.js'
 import type { Sent } from '../../../core/write/sent.js'
 import type { WriteOptions, WritePlan } from '../../../core/write/writes.js'
 import { BeginDeferral } from '../../sql/begin-deferral.js'
+import { consequencesOf, SINGLE } from '../../sql/consequences.js'
 import {
   NO_OPTIONS,
   type PendingStatement,
@@ -101,17 +102,8 @@ export class Statements extends SqlStatements<PostgresTypes> {
     return this.write('primary', statement, { on, signal, writePolicy: COMMITTED })
   }
 
-  isPlainRead({ statement, onlyReads, reachesCode }: Classified): boolean {
-    return statement.kind === 'read' && onlyReads === true && reachesCode !== true
-  }
-
-  override writesNothing(classified: Classified): boolean {
-    if (super.writesNothing(classified)) return true
-
-    const { kind, declaresCursor, functions, isSkimmed } = classified.statement
-    const isQuery = kind === 'read' ? !isSkimmed : kind === 'session' && declaresCursor
-    // Only a view or a policy could make it write. Until the catalog has answered, any name may be such a view.
-    return isQuery && functions.length === 0 && classified.isPending !== true && classified.reachesCode !== true
+  isPlainRead(classified: Classified): boolean {
+    return consequencesOf(classified, SINGLE).mayRetry && classified.reachesCode !== true
   }
 
   isRefusal(error: unknown): boolean {
