@@ -35,6 +35,7 @@ export {
   NotAppliedError,
   type WritePolicy,
 } from './core/routing/write-policy.js'
+export type { Freshness } from './core/session/freshness.js'
 export type { LastWrite } from './core/session/last-write.js'
 export { Session, type SessionOptions } from './core/session/session.js'
 export { type MemoryTokenStoreOptions, memoryTokenStore, type TokenStore } from './core/session/token-store.js'

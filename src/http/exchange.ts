@@ -34,6 +34,7 @@ import { HttpRequestFacts, isEventStream, mayWrite } from './request/request-fac
 import { type RequestProblems, requestProblemsOf, type WatchedRequest } from './request/request-problems.js'
 import { findOnce } from './request/visitor-address.js'
 import { afterBody, isStreamed, withMutableHeaders } from './response/fetch-response.js'
+import { addFreshness } from './response/freshness-header.js'
 import { LateWrites } from './response/late-writes.js'
 import { allowForRedirectTokens } from './response/redirect-token.js'
 import { ResponseTokens } from './response/response-tokens.js'
@@ -302,12 +303,13 @@ class RequestExchange<S extends HttpSession> implements Exchange<S> {
   readonly apply = (response: HeaderWriter, status = 200, options?: ApplyOptions): void => {
     try {
       this.#announceLateWrites(status, options)
-      this.#tokens.addTo(response, status)
+      this.draft(response, status)
       this.#late.sent()
 
       const outlivesRequest = status === SWITCHING_PROTOCOLS || isEventStream(response.get('Content-Type'))
       if (outlivesRequest) this.#facts.end()
       if (this.session.changed) this.#outer?.merge(this.session)
+      this.#outer?.served.degradeTo(this.session.freshness)
 
       if (this.#watched !== undefined) this.#detectProblems(this.#watched, status)
     } catch (error) {
@@ -351,6 +353,7 @@ class RequestExchange<S extends HttpSession> implements Exchange<S> {
 
   draft(response: HeaderWriter, status: number): void {
     this.#tokens.addTo(response, status)
+    addFreshness(response, this.session.freshness)
   }
 
   #joinOuterRequest(outer: Session): void {

@@ -216,6 +216,7 @@ class StoredCache implements FencedCache {
       } finally {
         // Also after an error: if the fork was told of a lost write, this session counts as told.
         session.causal.reconcile(reader, before)
+        session.served.degradeTo(reader.served.freshness)
       }
     }
     // A running load began before this call. So it may lack a commit that `latest` must show.

@@ -150,6 +150,7 @@ export class Fences<L extends Lease, N extends EngineNode<L>> {
   #reportLoss(session: Session, { position, verdict }: Extract<Fence, { readonly kind: 'possibly-lost' }>): void {
     const { cluster, onLostWrite } = this.#context
     const { lineage, name } = cluster
+    session.served.degradeTo('possibly-lost')
     // A canary is no user, so its loss is not counted.
     if (!session.quiet) onLostWrite(session, position)
     publish('tidemark:possibly-lost', () => ({ db: name, position: position.toString(), verdict, lineage }))

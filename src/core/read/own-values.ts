@@ -19,7 +19,10 @@ export interface OwnValuesContext {
 }
 
 /** The part of a result that the session cache keeps: its rows. */
-export type Rows = CacheEntry['rows']
+export type Rows = CacheEntry['rows'] & {
+  /** @internal Set by `rowsToPut`. */
+  readonly put?: CacheEntry['put']
+}
 
 /** A value for the session cache: its key, and how to convert between rows and the result of a statement. */
 export interface OwnValue<R> {
@@ -84,6 +87,7 @@ export async function readOwn<R>(
   // Each read publishes one event, also one that has waited for another read's load.
   if (!loaded && !session.quiet && !session.served.isUncounted) publish('tidemark:read', () => ({ db: cluster.name, ...outcome }))
   session.lastOutcome = outcome
+  if (outcome.rung === 'sessionCache') session.served.degradeTo('cached')
   session.served.readFrom(undefined)
   return own.withRows(copied(own.rowsOf(result)), result)
 }
@@ -99,17 +103,14 @@ async function loadOwn<R>(
   const { caches, cluster, clock } = context
   const { author } = session
   const { key } = own
-  const monotonic = session.guarantee === 'monotonic-reads'
 
   const entry = caches.get(author, key)
-  const isFresh = entry !== undefined && shows(entry, needed) && (!monotonic || showsEarlierReads(entry, session))
+  const isFresh = entry !== undefined && isNewEnough(entry, session, needed)
   const served = await read(isFresh ? entry : undefined)
 
   if (served.outcome.rung === 'sessionCache') {
     publishCacheUse(session, context, 'hit')
-    // Another session of the same user may have cached this value, and the replicas may still lack its write. So this
-    // session's later reads must see the value's position, too.
-    if (monotonic && entry?.bound !== undefined) session.causal.saw(entry.bound)
+    if (entry !== undefined) noteHit(entry, session)
     return served
   }
 
@@ -125,11 +126,28 @@ async function loadOwn<R>(
   return served
 }
 
+/** Whether the value shows every write up to `needed` and, with monotonic reads, everything that the session has read. */
+export function isNewEnough(entry: CacheEntry, session: Session, needed: Position): boolean {
+  return shows(entry, needed) && (session.guarantee !== 'monotonic-reads' || showsEarlierReads(entry, session))
+}
+
+/**
+ * Another session of the same user may have cached this value, and the replicas may still lack its write. So with monotonic
+ * reads, this session's later reads must see the value's position, too.
+ */
+export function noteHit({ bound }: CacheEntry, session: Session): void {
+  if (session.guarantee === 'monotonic-reads' && bound !== undefined) session.causal.saw(bound)
+}
+
 function showsEarlierReads({ bound, floor }: CacheEntry, session: Session): boolean {
   return bound !== undefined && floor?.includes(session.causal.here.reads) === true
 }
 
-function publishCacheUse({ quiet }: Session, { cluster }: OwnValuesContext, result: Events['tidemark:cache']['result']): void {
+export function publishCacheUse(
+  { quiet }: Session,
+  { cluster }: OwnValuesContext,
+  result: Events['tidemark:cache']['result'],
+): void {
   if (!quiet) publish('tidemark:cache', () => ({ db: cluster.name, cache: 'session', result }))
 }
 
@@ -158,8 +176,9 @@ export function keepWritten(
   position: Position | undefined,
   { caches, clock }: Pick<OwnValuesContext, 'caches' | 'clock'>,
 ): void {
-  if (rows === undefined || rows.length === 0 || position === undefined) caches.delete(author, key)
-  else caches.put(author, key, { rows: copied(rows), position, bound: position, floor, storedAt: clock.now() })
+  const hasValue = rows !== undefined && (rows.length > 0 || rows.put !== undefined)
+  if (!hasValue || position === undefined) caches.delete(author, key)
+  else caches.put(author, key, { rows: copied(rows), put: rows.put, position, bound: position, floor, storedAt: clock.now() })
 }
 
 /** Copies the rows, so that a caller who changes them does not change them for others. */

@@ -17,6 +17,7 @@ import { primaryReasonFor, withPrecaution } from '../routing/outcome-of.js'
 import type { ReadNeeds } from '../session/request-needs.js'
 import type { Session } from '../session/session.js'
 import type { TokenlessGuarantee } from '../token/history.js'
+import { freshnessOf } from './freshness-of.js'
 
 /** A read that the primary has served. */
 export interface PrimaryRead {
@@ -60,6 +61,8 @@ export function noteRead(read: PrimaryRead, position: Position | undefined, clus
 
   const outcome = withPrecaution(outcomeOnPrimary(read, possiblyLost), needs.reason)
   if (session !== undefined) session.lastOutcome = outcome
+  session?.served.degradeTo(freshnessOf(outcome, needs, fence))
+
   const isCounted = !session?.quiet && !session?.served.isUncounted
   if (isCounted) publish('tidemark:read', () => ({ db: cluster.name, ...outcome }))
   return outcome

@@ -48,6 +48,7 @@ import { returnController, takeController } from '../support/spare-controllers.j
 import { untilAborted } from '../support/until-aborted.js'
 import { type Attempt, fenceOfAttempt, mayBeStale, type Pass } from './attempt.js'
 import { leaveIfUnfit, pollServerIfDue } from './balanced-connection.js'
+import { freshnessOf } from './freshness-of.js'
 import { gatherFreshest } from './gather.js'
 import { ReadFailures } from './read-failures.js'
 import { enterRead, formOf, type ReadAnswer, readFloor } from './read-form.js'
@@ -350,6 +351,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
 
     this.#read.outcome = outcome
     if (session !== undefined) session.lastOutcome = outcome
+    session?.served.degradeTo(freshnessOf(outcome, this.#read.needs, walk.request.fence, pass?.floor))
     options.onServed?.(outcome)
     return outcome
   }

@@ -107,8 +107,13 @@ class ReadInRegions<R> {
     const fork = session.fork()
     const before = fork.history
     fork.served.isUncounted = true
-    const answerHere = (result: R) => () => {
+    const takeOverFork = () => {
       session.causal.reconcile(fork, before)
+      session.served.degradeTo(fork.served.freshness)
+    }
+
+    const answerHere = (result: R) => () => {
+      takeOverFork()
       this.#count(fork.lastOutcome)
       return result
     }
@@ -116,7 +121,7 @@ class ReadInRegions<R> {
       async result => (fork.causal.lacksAbroad && (await this.#betterAnswer(complete))) || answerHere(result),
       error => () => {
         // The error may report a lost write, which happens only once.
-        session.causal.reconcile(fork, before)
+        takeOverFork()
         throw error
       },
     )
@@ -164,6 +169,7 @@ class ReadInRegions<R> {
 
     return () => {
       session.merge(own)
+      if (part === 'known') session.served.degradeTo('stale')
       // No position of this region describes these rows, so no cache may keep them.
       session.served.readFrom(undefined)
       this.#count({

@@ -40,9 +40,17 @@ import type { Position } from '../position/position.js'
 import type { TidemarkError } from '../support/errors.js'
 import type { Fence } from './fence.js'
 
+/** @internal A copy of the value of `session.put()`, or the reason why it could not be copied. */
+export interface PutValue {
+  readonly value?: unknown
+  readonly problem?: string
+}
+
 /** A value that a user has just written. The session cache keeps it in memory for the same user's next reads. */
 export interface CacheEntry {
   readonly rows: readonly Record<string, unknown>[]
+  /** @internal Absent if the rows come from a statement. */
+  readonly put?: PutValue | undefined
   /** The value is correct as of this position. */
   readonly position: Position
   /**

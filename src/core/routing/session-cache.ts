@@ -26,6 +26,7 @@ export interface SessionCacheOptions {
 
 /**
  * Serves a user's own values to that user's sessions. `session.put` and the option `{ cache: key }` store them.
+ * With an ORM, read them with `session.cached`, which needs this rung only to change `ttlMs`.
  *
  * ```ts
  * import { primary, replica, sessionCache } from 'tidemark'
@@ -42,8 +43,7 @@ export interface SessionCacheOptions {
  *
  * - **Nobody else gets the value.** Values are kept for each user, or for each session without a user.
  * - **A later write of the same user invalidates the value**, unless that write had another scope.
- * - **In a transaction**, use the transaction's own `put` and `cache`. The value is kept if the
- *   transaction commits.
+ * - **In a transaction**, the value is kept only if the transaction commits.
  * - **The cache lives in one process.** `sessionCache: { maxSessions, maxEntries }` limits it. In another process, the read
  *   tries the next rung.
  */

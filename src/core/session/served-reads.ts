@@ -1,6 +1,7 @@
 /** Remembers how a session's reads were served. Caches decide by it whether they may keep what was read. */
 import type { Outcome } from '../events/outcome.js'
 import type { Position } from '../position/position.js'
+import { type Freshness, isWorse } from './freshness.js'
 
 /** A read's wait for writes from other regions. */
 export type RegionWait = Pick<Outcome, 'wait' | 'waitedMs'>
@@ -12,6 +13,7 @@ export class ServedReads {
   /** Every read has seen at least the state at this position. `null`: not known for some read. */
   at: Position | null | undefined
   staleMs = 0
+  freshness: Freshness = 'fresh'
   /** The session's read competes with one in another region. `regions/read-soonest.ts` counts only the winner. */
   isUncounted = false
   #regionWait: RegionWait | undefined
@@ -25,6 +27,11 @@ export class ServedReads {
     const wait = this.#regionWait
     this.#regionWait = undefined
     return wait
+  }
+
+  /** Has no effect if an earlier read was worse. */
+  degradeTo(freshness: Freshness): void {
+    if (freshness !== 'fresh' && isWorse(freshness, this.freshness)) this.freshness = freshness
   }
 
   /**

@@ -34,6 +34,7 @@ import { type AcceptedTokens, acceptTokens, openToken } from './accept-tokens.js
 import { Bookmark } from './bookmark.js'
 import { CausalHistory, SOMEWHERE } from './causal-history.js'
 import { ExpiredWrites, laterOf } from './expired-writes.js'
+import type { Freshness } from './freshness.js'
 import type { LastWrite } from './last-write.js'
 import { type ReadFacts, type ReadNeeds, readNeeds, type SessionFacts } from './request-needs.js'
 import { ServedReads } from './served-reads.js'
@@ -229,6 +230,14 @@ export class Session {
     if (outcome?.reason !== undefined || outcome?.guarantee === 'latest') this.needs.request?.noteFreshRead?.()
     this.served.last = outcome
     this.served.gaveLess ||= outcome?.guarantee === 'eventual'
+  }
+
+  /**
+   * The worst result among this session's reads so far, including those of merged forks. Unless it is `fresh`, the middleware
+   * sends it in the header `Tidemark-Freshness`.
+   */
+  get freshness(): Freshness {
+    return this.served.freshness
   }
 
   /** Every read of this session has seen at least this position. `undefined`: there was no read, or that is not known. */
@@ -476,7 +485,11 @@ export class Session {
     return this
   }
 
-  #mergeSession({ bookmark, causal, history }: Session): void {
+  #mergeSession(other: Session): void {
+    const { bookmark, causal, history } = other
+    // An inner request's response shows none of the outer request's reads.
+    if (other !== this.#outer) this.served.degradeTo(other.freshness)
+
     this.bookmark.include(bookmark)
     this.causal.joinAsOf(causal.grewAt, history, causal.isInDoubt)
     this.causal.expired = laterOf(this.causal.expired, causal.expired)

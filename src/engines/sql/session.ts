@@ -1,8 +1,11 @@
 /** Sessions of an SQL engine, with their pools and transactions. */
 import type { Scope } from '../../core/execution/execution-context.js'
+import { findPutValue, rowsToPut } from '../../core/read/put-values.js'
 import { Session, type SessionContext, type SessionOptions, type Tokens } from '../../core/session/session.js'
 import { TidemarkError } from '../../core/support/errors.js'
+import { CALLBACK, TEXT } from '../../core/support/kinds.js'
 import { checkOptions } from '../../core/support/options.js'
+import { isLastWriteRolledBack, openTransactionsOf } from '../../core/transaction/pending-puts.js'
 import type { SqlCheckout } from './checkout.js'
 import {
   type QueryOptions,
@@ -31,8 +34,8 @@ export interface SqlTransaction<T extends SqlTypes> {
   put(key: string, value: CachedValue): void
 }
 
-/** A value in the session cache: the row or rows that a read with its key would return. */
-export type CachedValue = Record<string, unknown> | readonly Record<string, unknown>[]
+/** A value in the session cache: the row, entity or list that a read with its key would return. */
+export type CachedValue = object
 
 /** The server responded to COMMIT with ROLLBACK, because an earlier statement had failed. Nothing was committed. */
 export class RolledBackError extends TidemarkError {
@@ -53,7 +56,7 @@ export type SessionClient<T extends SqlTypes> = Pick<
 
 /** The parts of a database that its sessions use. */
 export interface SqlSessionContext<T extends SessionTypes> extends SessionContext {
-  readonly statements: Pick<SqlStatements<T>, 'run' | 'executor'>
+  readonly statements: Pick<SqlStatements<T>, 'run' | 'executor' | 'classify' | 'scopesOf'>
   /** @internal */
   readonly optionsCalls: OptionsCalls
   checkOut(scope: Scope): SessionClient<T>
@@ -95,16 +98,48 @@ export abstract class SqlSession<T extends SessionTypes> extends Session {
   }
 
   /**
-   * Stores a value in the session cache. A ladder with `sessionCache()` serves it to this user's reads with
-   * `{ cache: key }`, until a replica has all of the session's writes so far.
+   * Stores a copy of a value that this user has just written, for {@link cached}. A ladder with `sessionCache()` also serves
+   * it to reads with `{ cache: key }`. Other users cannot read it, and the cache's size is limited.
    *
-   * Inside a transaction, the value is kept only if the transaction commits. Other users cannot read it, and the cache's
-   * size is limited.
+   * Inside a transaction, the value is kept only if the transaction commits. In an ORM's transaction, call this after the last
+   * write. Nothing is kept while the session has several transactions open, or if its last write was rolled back.
    */
   put(key: string, value: CachedValue): void {
-    const transaction = this.#transactions.at(-1)
-    if (transaction !== undefined) transaction.put(key, value)
-    else this.#context.statements.executor.keepWritten(this, key, rowsOf(value))
+    const { executor } = this.#context.statements
+    const own = this.#transactions.at(-1)
+    const [open, ...others] = openTransactionsOf(this)
+
+    executor.context.caches.delete(this.author, key)
+    if (others.length > 0) return
+
+    if (own !== undefined) own.put(key, value)
+    else if (open !== undefined) open.add(this, key, rowsToPut(value))
+    else if (!isLastWriteRolledBack(this)) executor.keepWritten(this, key, rowsToPut(value))
+  }
+
+  /**
+   * Returns a copy of the value that this user has {@link put} under `key`, for as long as the rules of `sessionCache()` allow
+   * it. Otherwise it runs `load` in this session, and does not store the result. It works with any ladder.
+   *
+   * ```ts
+   * const photos = await session.cached('photos', async () => (await db.pool.query('SELECT * FROM photos')).rows)
+   * ```
+   *
+   * The copy is deep, and instances keep their class. A value with private fields, a connection or over 10 000 objects cannot be
+   * copied, so Tidemark logs a warning and calls `load`. It also calls `load` in a transaction, in a request that may write,
+   * and with `latest`, `eventual` or commit wait. Rejects with `ConfigurationError` for invalid arguments.
+   */
+  async cached<V>(key: string, load: () => V | PromiseLike<V>): Promise<V> {
+    checkOptions('cached()', { key }, { key: TEXT }, 'key')
+    checkOptions('cached()', { load }, { load: CALLBACK }, 'load')
+
+    const { statements } = this.#context
+    const options = this.optionsCall?.options ?? {}
+
+    // The loader's statements are unknown, so with `scopes: 'tables'` any write may have changed the value.
+    const scopes = statements.scopesOf(statements.classify(undefined), options)
+    const found = await findPutValue(this, key, { ...options, scopes }, statements.executor.context)
+    return found === undefined ? this.run(load) : (found.value as V)
   }
 
   /**
@@ -128,7 +163,7 @@ export abstract class SqlSession<T extends SessionTypes> extends Session {
         return client.run(input, values, own === undefined ? inherited : { ...inherited, ...own })
       },
       put: (key, value) => {
-        client.keepWhenCommitted(this, key, rowsOf(value))
+        client.keepWhenCommitted(this, key, rowsToPut(value))
       },
     }
     let result: R
@@ -171,10 +206,6 @@ export abstract class SqlSession<T extends SessionTypes> extends Session {
     const Same = this.constructor as new (...args: ConstructorParameters<typeof SqlSession<T>>) => this
     return new Same(this.#context, undefined, { guarantee, ladder, writePolicy, quiet }, this)
   }
-}
-
-function rowsOf(value: CachedValue): readonly Record<string, unknown>[] {
-  return Array.isArray(value) ? value : [value as Record<string, unknown>]
 }
 
 /**

@@ -1,7 +1,8 @@
 /** The session cache keeps only committed values, each with the position of its commit. */
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import type { PostgresSession, Tidemark } from '../../../src/engines/postgres/index.js'
 import { tokenExchange } from '../../../src/http/exchange.js'
+import { fastest, replica, sessionCache, stale } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { openDatabase, warm } from '../../support/database.js'
 
@@ -129,4 +130,145 @@ test('through HTTP nobody is shown what another user has written, not even when 
   // `user: async req => ({ id })`: as texts, these two are one.
   await expect(visit(ann, UPDATE, [12, "Ann's"])).rejects.toThrow(/id of the authenticated user/)
   await expect(visit(eve, NAME, [14])).rejects.toThrow(/id of the authenticated user/)
+})
+
+const HOUR_MS = 3_600_000
+const TOUCH = 'UPDATE profiles SET name = name WHERE id = 19'
+const LASTING = [sessionCache({ ttlMs: HOUR_MS }), fastest({ maxLagMs: HOUR_MS })]
+const cachedOf = (session: PostgresSession) => session.cached<unknown>('key', () => 'loaded')
+
+async function authorWho(puts: object, options = {}, on = db): Promise<PostgresSession> {
+  const session = on.session(undefined, { ladder: LASTING, ...options })
+  await session.query(NAME, [19])
+  await session.query(TOUCH, [], { scope: 'own' })
+  session.put('key', puts)
+  return session
+}
+
+describe('cached()', () => {
+  test.each([[{ id: 1 }], [[{ id: 1 }]], [[]]])('returns %j as it was put, with the default ladder', async value => {
+    expect(await cachedOf(await authorWho(value, { ladder: [fastest()] }))).toStrictEqual(value)
+  })
+
+  test('neither the writer nor a reader can change the value', async () => {
+    const value = { tags: ['sea'] }
+    const session = await authorWho(value)
+    value.tags.push('by the writer')
+    const read = await cachedOf(session)
+    read.tags.push('by a reader')
+
+    expect(await cachedOf(session)).toEqual({ tags: ['sea'] })
+  })
+
+  test("serves only the same user's later sessions", async () => {
+    const token = (await authorWho({ id: 1 }, { user: 'bea' })).token()
+    const sessions = ['bea', 'eve', undefined].map(user => db.session(token, { user, ladder: LASTING }))
+
+    expect(await Promise.all(sessions.map(cachedOf))).toEqual([{ id: 1 }, 'loaded', 'loaded'])
+  })
+
+  test('only its scope keeps a value after an unrelated write', async () => {
+    const session = await authorWho({ id: 1 })
+    await session.query(TOUCH, [], { scope: 'other' })
+
+    expect(await cachedOf(session)).toBe('loaded')
+    expect(await session.run(() => db.withOptions({ scope: 'own' }, () => cachedOf(session)))).toEqual({ id: 1 })
+  })
+
+  test("a scope hides no write with scopes: 'tables'", async () => {
+    const byTables = await openDatabase(cluster, { scopes: 'tables', waitForCatalog: true })
+    onTestFinished(() => byTables.close())
+    const session = await authorWho({ id: 1 }, {}, byTables)
+    await session.query(TOUCH)
+
+    expect(await session.run(() => byTables.withOptions({ scope: 'own' }, () => cachedOf(session)))).toBe('loaded')
+  })
+
+  test.each(['latest', 'eventual'] as const)('loads with the guarantee %s', async guarantee => {
+    const session = await authorWho({ id: 1 })
+
+    expect(await session.run(() => db.withOptions({ guarantee }, () => cachedOf(session)))).toBe('loaded')
+  })
+
+  test('loads a value that cannot be copied, and logs why', async () => {
+    const log: string[] = []
+    const logging = await openDatabase(cluster, { logger: { warn: line => log.push(line) } })
+    onTestFinished(() => logging.close())
+
+    expect(await cachedOf(await authorWho({ owner: Promise.resolve() }, {}, logging))).toBe('loaded')
+    expect(log).toContainEqual(expect.stringContaining('an instance of Promise cannot be copied'))
+  })
+
+  test('rejects a missing loader, even if it has the value', async () => {
+    await expect((await authorWho({ id: 1 })).cached('key')).rejects.toMatchObject({ code: 'TIDEMARK_CONFIGURATION' })
+  })
+})
+
+describe('freshness', () => {
+  const readStale = (session: PostgresSession) => session.query(NAME, [19], { ladder: [replica(), stale({ maxLagMs: HOUR_MS })] })
+  const openExchange = () => tokenExchange<PostgresSession>(db)(new Headers(), { method: 'GET' })
+  const writeAndReadStale = (session: PostgresSession) => session.query(TOUCH).then(() => readStale(session))
+
+  test('is the worst so far', async () => {
+    const session = await authorWho({ id: 1 })
+    const readFresh = () => session.query(NAME, [19])
+
+    const seen = []
+    for (const read of [readFresh, cachedOf, readFresh, readStale, cachedOf, readFresh]) {
+      await read(session)
+      seen.push(session.freshness)
+    }
+    expect(seen).toEqual(['fresh', 'cached', 'cached', 'stale', 'stale', 'stale'])
+  })
+
+  test('stale() does not count for a visitor without writes', async () => {
+    const visitor = db.session()
+    await visitor.query(NAME, [19], { ladder: [stale({ maxLagMs: HOUR_MS })] })
+
+    expect([visitor.lastOutcome?.rung, visitor.freshness]).toEqual(['stale', 'fresh'])
+  })
+
+  test('a read-only transaction that opts out does not count', async () => {
+    const session = await authorWho({})
+    const read = () => session.transaction(tx => tx.query(NAME, [19]), { readOnly: true })
+    await session.run(() => db.withOptions({ guarantee: 'eventual' }, read))
+
+    expect([session.lastOutcome?.guarantee, session.freshness]).toEqual(['eventual', 'fresh'])
+  })
+
+  test("includes a merged fork's reads", async () => {
+    const session = await author()
+    const fork = session.fork()
+    await readStale(fork)
+
+    expect(session.merge(fork).freshness).toBe('stale')
+  })
+
+  test("an outer response reports its inner request's reads", async () => {
+    const outer = openExchange()
+    const response = await outer.handle(async () => {
+      await outer.session.query(TOUCH)
+      const inner = openExchange()
+      await inner.handle(() => readStale(inner.session).then(() => new Response()))
+      return new Response()
+    })
+
+    expect(response.headers.get('Tidemark-Freshness')).toBe('stale')
+  })
+
+  test('no cache may store a response with the header', async () => {
+    const { session, respond } = openExchange()
+    await writeAndReadStale(session)
+    const { headers } = respond(new Response(null, { headers: { 'Cache-Control': 'public, s-maxage=60' } }))
+
+    expect(headers.get('Cache-Control')).toBe('private, no-store')
+  })
+
+  test("another database's worse value stays", async () => {
+    const { session, respond } = openExchange()
+    await writeAndReadStale(session)
+    const { headers } = respond(new Response(null, { headers: { 'Tidemark-Freshness': 'possibly-lost' } }))
+
+    expect(headers.get('Tidemark-Freshness')).toBe('possibly-lost')
+  })
 })

@@ -1,0 +1,108 @@
+/** The values of `session.put()` and `session.cached()`, which enter and leave the session cache without a statement. */
+
+import { publish } from '../events/events.js'
+import type { Outcome } from '../events/outcome.js'
+import type { EngineNode, Lease } from '../execution/engine.js'
+import type { ExecutionContext } from '../execution/execution-context.js'
+import { fenceOf } from '../routing/fence.js'
+import type { CacheEntry, Ladder, PutValue } from '../routing/ladder.js'
+import { SESSION_CACHE } from '../routing/outcome-of.js'
+import { sessionCache } from '../routing/session-cache.js'
+import type { ReadFacts } from '../session/request-needs.js'
+import type { Session } from '../session/session.js'
+import { deepCopy } from '../support/deep-copy.js'
+import { describeError } from '../support/describe-error.js'
+import { isTokenless, neededBy } from '../token/history.js'
+import type { ScopeId } from '../token/scope.js'
+import { isNewEnough, noteHit, publishCacheUse, type Rows } from './own-values.js'
+
+type Context = ExecutionContext<Lease, EngineNode<Lease>>
+
+interface CachedRead extends ReadFacts {
+  readonly ladder?: Ladder | undefined
+  readonly scopes?: readonly ScopeId[] | undefined
+}
+
+const DEFAULT_RUNG = sessionCache()
+
+/** The parts of a `Situation` that `sessionCache()` ignores. */
+const NO_LOAD = { excluded: undefined, fallbacksInFlight: 0, ownInFlight: 0, pinShare: 0, writeQuorum: 1, turn: 0 }
+
+const FROM_MEMORY: Omit<Outcome, 'guarantee'> = {
+  node: SESSION_CACHE,
+  rung: DEFAULT_RUNG.name,
+  fallback: undefined,
+  wait: undefined,
+  waitedMs: 0,
+  possiblyLost: false,
+  stalenessMs: undefined,
+  tooOld: false,
+  reroutes: 0,
+}
+
+/** The rows that reads with `{ cache: key }` get, together with a copy of the value. Never throws, since the write is done. */
+export function rowsToPut(value: object): Rows {
+  const rows = Array.isArray(value) ? [...value] : [value]
+  try {
+    return Object.assign(rows, { put: { value: deepCopy(value) } })
+  } catch (error) {
+    return Object.assign(rows, { put: { problem: describeError(error) } })
+  }
+}
+
+/** A copy of the value that was put under `key`, if the rules of `sessionCache()` let it serve this read. */
+export async function findPutValue(
+  session: Session,
+  key: string,
+  read: CachedRead,
+  context: Context,
+): Promise<PutValue | undefined> {
+  const find = () => context.caches.get(session.author, key)
+  const isUsable = find()?.put !== undefined && usesCache(session, read, context) && (await session.ready())
+
+  // A write may have replaced or removed the entry during the wait.
+  const entry = find()
+  const result = entry?.put === undefined ? 'miss' : isUsable ? judge(entry, session, read, context) : 'bypassed'
+  publishCacheUse(session, context, result)
+  if (entry === undefined || result !== 'hit') return undefined
+
+  recordHit(entry, session, context)
+  return deepCopy(entry.put)
+}
+
+/** No cached value is known to show other users' commits, or the changes of an open transaction. */
+function usesCache(session: Session, read: CachedRead, { useReplicas }: Context): boolean {
+  const { guarantee } = session.needsOf(read)
+  const needsOnlyOwnWrites = guarantee !== 'eventual' && !isTokenless(guarantee)
+  return needsOnlyOwnWrites && session.causal.openTransactions === 0 && useReplicas !== false
+}
+
+function judge(entry: CacheEntry, session: Session, read: CachedRead, context: Context): 'hit' | 'refused' | 'bypassed' {
+  const { cluster, clock, log } = context
+  const { causal, guarantee } = session
+  const { scopes, ladder = session.ladder ?? context.ladder } = read
+
+  if (entry.put?.problem !== undefined) {
+    const remedy = "Give put() plain data, such as the result of a model's toJSON()"
+    log.once(
+      'uncopyable-value',
+      `session.cached() has called its loader, because the value that was put is not kept: ${entry.put.problem}. ${remedy}`,
+    )
+    return 'refused'
+  }
+  if (!isNewEnough(entry, session, neededBy(causal.here, guarantee, scopes))) return 'refused'
+
+  const rung = ladder.find(({ name }) => name === DEFAULT_RUNG.name) ?? DEFAULT_RUNG
+  const fence = fenceOf(causal.here, guarantee, cluster, scopes)
+  return rung.step({ ...NO_LOAD, cluster, fence, now: clock.now(), cached: entry })?.kind === 'cached' ? 'hit' : 'bypassed'
+}
+
+function recordHit(entry: CacheEntry, session: Session, { cluster }: Context): void {
+  const outcome = { ...FROM_MEMORY, guarantee: session.guarantee }
+  if (!session.quiet) publish('tidemark:read', () => ({ db: cluster.name, ...outcome }))
+
+  noteHit(entry, session)
+  session.lastOutcome = outcome
+  session.served.degradeTo('cached')
+  session.served.readFrom(undefined)
+}

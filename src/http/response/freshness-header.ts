@@ -1,0 +1,21 @@
+/** Reports `session.freshness` to the client. */
+import { type Freshness, isWorse } from '../../core/session/freshness.js'
+import type { HeaderWriter } from '../protocol/headers.js'
+import { keepFromSharedCaches } from './cache-control.js'
+
+const FRESHNESS_HEADER = 'Tidemark-Freshness'
+
+/**
+ * Leaves a fresh response unchanged. The middlewares of several databases share the header, and the worst value stays.
+ *
+ * No cache may store the header. A shared cache would show it to other users. A browser would keep it after a `304`, which
+ * cannot remove a header, so a page that polls would say "syncing" forever.
+ */
+export function addFreshness(response: HeaderWriter, freshness: Freshness): void {
+  if (freshness === 'fresh' || !isWorse(freshness, response.get(FRESHNESS_HEADER))) return
+  response.set(FRESHNESS_HEADER, freshness)
+
+  keepFromSharedCaches(response)
+  const directives = response.get('Cache-Control') ?? 'private'
+  if (!/\bno-store\b/i.test(directives)) response.set('Cache-Control', `${directives}, no-store`)
+}
