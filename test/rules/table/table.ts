@@ -32,6 +32,8 @@ export interface TableOptions {
   readonly login?: Login
   /** These cells are not opened at all. */
   readonly except?: Exception
+  /** Opens every combination, as the nightly build does. */
+  readonly isComplete?: boolean
 }
 
 export type Together = Barrier['together']
@@ -52,7 +54,7 @@ export class Table {
   static async open(servers: Servers, options: TableOptions = {}): Promise<Table> {
     const started = new Map<string, Promise<Running>>()
 
-    const opening = cellsOn(servers, options.except).map(async ({ path, mode }) => {
+    const opening = cellsOn(servers, options).map(async ({ path, mode }) => {
       const kind = PATHS[path].application
       const { guarantee } = MODES[mode]
       const key = `${kind} ${guarantee}`
@@ -103,14 +105,14 @@ export class Table {
   }
 }
 
-function cellsOn({ kind }: Servers, except: Exception | undefined): Pick<Cell, 'path' | 'mode'>[] {
+function cellsOn({ kind }: Servers, { except, isComplete = IS_NIGHTLY }: TableOptions): Pick<Cell, 'path' | 'mode'>[] {
   const paths = Object.keys(PATHS) as PathName[]
   const modes = Object.keys(MODES) as ModeName[]
 
   return paths
     .flatMap(path => modes.map(mode => ({ path, mode })))
     .filter(({ path, mode }) => (PATHS[path] as Path).whyAbsent?.(mode, kind) === undefined)
-    .filter(cell => IS_NIGHTLY || isInPairwiseTable(cell, kind))
+    .filter(cell => isComplete || isInPairwiseTable(cell, kind))
     .filter(cell => !except?.(cell))
 }
 
