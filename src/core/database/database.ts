@@ -284,8 +284,12 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
   status(): NodeStatus[] {
     const { ageMs } = this.#watch
     const now = this.clock.now() - ageMs
+    const regionLag = this.#regions?.lagMeters.flatMap(meter => meter.lag ?? []) ?? []
+    const subscriber = this.cluster.primary ?? this.cluster.nodes[0]
+
     return this.cluster.nodes.map(node => ({
       ...statusOf(node, this.cluster, now, ageMs),
+      ...(node === subscriber && regionLag.length > 0 && { regionLag }),
       ...(this.#inSync && { outOfSync: outOfSync(node, this.#inSync, this.cluster) }),
     }))
   }

@@ -4,6 +4,7 @@ import type { Cluster } from '../cluster/cluster.js'
 import type { OutOfSync } from '../commit-wait/out-of-sync.js'
 import type { Node } from '../node/node.js'
 import { type Role, splitTimeline } from '../position/timeline.js'
+import type { RegionLag } from '../regions/region-lag.js'
 
 /** What this process knows of one node. */
 export interface NodeStatus {
@@ -29,6 +30,11 @@ export interface NodeStatus {
   readonly isStuck?: true
   /** With commit wait: why this replica is out of sync. */
   readonly outOfSync?: OutOfSync | undefined
+  /**
+   * With `regions`, while `db.canary()` runs: the replication lag from each other region. It is set on the primary, or on the
+   * first server if no primary is known.
+   */
+  readonly regionLag?: readonly RegionLag[]
   readonly inFlight: number
   /** The moving average of the server's response time to position queries, in milliseconds. */
   readonly latencyMs: number | undefined

@@ -32,6 +32,8 @@ export type FallbackReason =
 export interface Outcome {
   /** The name of the server that served the read, or `session-cache` if the value came from memory. */
   readonly node: string
+  /** With `regions`: the name of the remote region that served the read. Absent if this region did. */
+  readonly region?: string
   /**
    * The step of the routing strategy that served the read, such as `replica`, `wait`, `primary` or `stale`. `fastest` is
    * reported as `replica`, `wait` or `primary`.

@@ -40,6 +40,8 @@ export interface Stats {
     readonly fallbacks: Counts
     /** All reads that the primary served, by {@link PrimaryReason}. In a dry run, `replicas-off` estimates the offload. */
     readonly onPrimary: Counts
+    /** Reads that another region served, by its name. Absent until the first. */
+    readonly byRemoteRegion?: Counts
     /** Reads that reported a possibly lost write of their session. */
     readonly possiblyLost: number
     /** Failed reads, by error code. */
@@ -49,7 +51,7 @@ export interface Stats {
   }
   /** How long reads waited for replication, in milliseconds. The first bucket, 0, holds the reads that did not wait. */
   readonly addedLatency: HistogramSnapshot
-  /** Waits for a replica to catch up, by their result. */
+  /** Waits for a replica to catch up or for another region's writes, by their result. */
   readonly waits: { readonly succeeded: number; readonly 'timed-out': number; readonly skipped: number }
   readonly writes: {
     /** Committed writes whose position is known. */
@@ -137,6 +139,7 @@ export class StatsCollector {
   readonly #reads = new ReadCounter()
   readonly #fallbacks = new Counter()
   readonly #onPrimary = new Counter()
+  readonly #remoteReads = new Counter()
   readonly #refused = new Counter()
   readonly #reroutes = new Counter()
   readonly #waits = new Counter()
@@ -187,6 +190,7 @@ export class StatsCollector {
         ...this.#reads.snapshot(),
         fallbacks: this.#fallbacks.snapshot(),
         onPrimary: this.#onPrimary.snapshot(),
+        ...(this.#remoteReads.entries().length > 0 && { byRemoteRegion: this.#remoteReads.snapshot() }),
         possiblyLost: plain.possiblyLost,
         refused: this.#refused.snapshot(),
         reroutes: this.#reroutes.snapshot(),
@@ -231,6 +235,19 @@ export class StatsCollector {
     )
   }
 
+  #countRead(outcome: Outcome): void {
+    const { fallback, reason, region, wait, waitedMs, possiblyLost } = outcome
+    this.#plain.reads++
+    this.#reads.add(outcome)
+    this.#addedLatency.record(waitedMs)
+
+    if (fallback !== undefined) this.#fallbacks.add(fallback)
+    if (reason !== undefined) this.#onPrimary.add(reason)
+    if (region !== undefined) this.#remoteReads.add(region)
+    if (wait !== undefined) this.#waits.add(wait)
+    if (possiblyLost) this.#plain.possiblyLost++
+  }
+
   #countFailoverWait({ state, waitedMs }: Events['tidemark:failover-wait']): void {
     const before: Stats['failoverWaits'] = this.#failoverWaits ?? { waiting: 0, byResult: {}, waitedMs: 0 }
     if (state === 'waiting') {
@@ -248,16 +265,7 @@ export class StatsCollector {
   #counting(): Listeners {
     const plain = this.#plain
     return {
-      'tidemark:read': outcome => {
-        const { fallback, reason, wait, waitedMs, possiblyLost } = outcome
-        plain.reads++
-        this.#reads.add(outcome)
-        this.#addedLatency.record(waitedMs)
-        if (fallback !== undefined) this.#fallbacks.add(fallback)
-        if (reason !== undefined) this.#onPrimary.add(reason)
-        if (wait !== undefined) this.#waits.add(wait)
-        if (possiblyLost) plain.possiblyLost++
-      },
+      'tidemark:read': outcome => this.#countRead(outcome),
       'tidemark:refused': ({ code, wait }) => {
         this.#refused.add(code)
         if (wait !== undefined) this.#waits.add(wait)

@@ -67,7 +67,7 @@ export class Arrivals {
    */
   async until(remote: Position, present: () => string | undefined, isOver: () => boolean): Promise<Position | undefined> {
     for (;;) {
-      await this.#query()
+      await this.refresh()
       const here = this.find(remote, present())
       if (here !== undefined || isOver()) return here
       await new Promise<void>(resolve => this.#clock.setTimer(resolve, QUERY_EVERY_MS, { keepAlive: true }))
@@ -83,8 +83,8 @@ export class Arrivals {
     return this.#known.at(-1)?.logs ?? Position.zero
   }
 
-  /** Asks the primary which writes have arrived. All waiting requests share one internal query. */
-  #query(): Promise<void> {
+  /** Asks the primary which writes have arrived. All waiting requests share one internal query. Never rejects. */
+  refresh(): Promise<void> {
     this.#querying ??= settleWithin(this.#clock, ANSWER_MS, () => this.#rows.arrived()).then(answer => {
       this.#querying = undefined
       // If the primary did not answer, it is asked again.

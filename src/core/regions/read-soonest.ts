@@ -174,6 +174,7 @@ class ReadInRegions<R> {
       session.served.readFrom(undefined)
       this.#count({
         ...outcome,
+        region: other.name,
         wait: session.served.takeRegionWait()?.wait ?? outcome.wait,
         waitedMs: outcome.waitedMs + Math.floor(waitedHereMs),
         ...(part === 'known' && { guarantee: 'eventual', fallback: 'other-region' }),

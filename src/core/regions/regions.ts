@@ -43,6 +43,7 @@ import { allWrites, EMPTY_HISTORY, type History, mapHistory, someTimeline } from
 import { Arrivals } from './arrivals.js'
 import { failedWaitsOf } from './failed-waits.js'
 import { OwnLog } from './own-log.js'
+import { RegionLagMeter } from './region-lag.js'
 import type { RegionRows } from './region-rows.js'
 
 /** Another region, as this process sees it. */
@@ -121,6 +122,8 @@ const STUCK = `writes of another region have not arrived within ${ARRIVAL_MS / 1
 
 export class Regions {
   readonly ownLog: OwnLog
+  /** @internal One for each other region. The canary sends their probes. */
+  readonly lagMeters: readonly RegionLagMeter[]
   readonly #arrivals: Arrivals
   readonly #options: RegionsOptions
 
@@ -128,6 +131,7 @@ export class Regions {
     const { rows, clock, log } = options
     this.#options = options
     this.#arrivals = new Arrivals(rows, clock)
+    this.lagMeters = options.others.map(other => new RegionLagMeter(other, this.#arrivals, clock))
     this.ownLog = new OwnLog(rows, clock, (message, cause) => log.warn(message, cause))
   }
 

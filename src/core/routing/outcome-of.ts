@@ -54,7 +54,7 @@ export function withPrecaution(outcome: Outcome, precaution: Precaution | undefi
 }
 
 /** Names each field, since a spread behind `db` would cost more than the choice of the node. */
-export function readEventOf(db: string, outcome: Outcome): Required<Events['tidemark:read']> {
+export function readEventOf(db: string, outcome: Outcome): Required<Omit<Events['tidemark:read'], 'region'>> {
   const { node, rung, fallback, reason, wait, waitedMs, guarantee, possiblyLost, stalenessMs, tooOld, reroutes } = outcome
   return { db, node, rung, fallback, reason, wait, waitedMs, guarantee, possiblyLost, stalenessMs, tooOld, reroutes }
 }

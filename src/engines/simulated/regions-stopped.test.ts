@@ -116,6 +116,7 @@ test('a read that another region serves is counted once', async () => {
   await read(us.session(tokens[1], ANN), 'photo')
   await pass(10_000)
   expect(us.core.stats().reads.byGuarantee).toEqual({ 'read-your-writes': 1, eventual: 1 })
+  expect(us.core.stats().reads.byRemoteRegion).toEqual({ eu: 2 })
 })
 
 test.each([false, true])("a read's wait for another region is counted, in a request that may write: %s", async mayWrite => {

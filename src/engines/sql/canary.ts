@@ -6,6 +6,8 @@
  *
  * Each write puts the next number into the row, and no other process writes there. The canary reads only after the
  * write has succeeded. So a read that returns a smaller number has missed the write.
+ *
+ * With regions, each round also probes the replication from the other regions (`core/regions/region-lag.ts`).
  */
 
 import { randomBytes } from 'node:crypto'
@@ -13,6 +15,7 @@ import { hostname } from 'node:os'
 import { publish } from '../../core/events/events.js'
 import type { OperatorLog } from '../../core/events/operator-log.js'
 import type { Outcome } from '../../core/events/outcome.js'
+import type { RegionLagMeter } from '../../core/regions/region-lag.js'
 import type { Ladder } from '../../core/routing/ladder.js'
 import { primary } from '../../core/routing/primary.js'
 import { singleReplica } from '../../core/routing/single-replica.js'
@@ -106,6 +109,7 @@ export interface CanaryHost {
   replicas(): readonly string[]
   /** Whether other regions take writes. They subscribe to each other, and the canary of each creates the table there. */
   readonly hasRegions: boolean
+  readonly lagMeters: readonly RegionLagMeter[]
   readonly log: OperatorLog
 }
 
@@ -161,6 +165,8 @@ export class RunningCanary implements Canary {
   #begin(): void {
     const { clock } = this.#host
     const startedAt = clock.now()
+    for (const meter of this.#host.lagMeters) void meter.probe(this.#stopping.signal)
+
     this.#running = this.#round().then(() => {
       if (this.#stopped !== undefined) return
       this.#timer = clock.setTimer(() => this.#begin(), Math.max(0, this.#everyMs - (clock.now() - startedAt)))
@@ -284,6 +290,7 @@ export class RunningCanary implements Canary {
   async #end(): Promise<void> {
     this.#stopping.abort(new Error('the canary was stopped'))
     this.#timer?.cancel()
+    for (const meter of this.#host.lagMeters) meter.stop()
     await this.#running
     if (this.#written > 0) {
       const signal = AbortSignal.timeout(STOP_MS)

@@ -348,6 +348,10 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
       replicas: () =>
         database.executor.context.useReplicas === false ? [] : database.cluster.nodes.filter(isSingleReplica).map(({ id }) => id),
       hasRegions: this.#dialect.hasRegions === true,
+      // A reopened database joins its regions after the canaries have restarted.
+      get lagMeters() {
+        return database.executor.context.regions?.lagMeters ?? []
+      },
       log: database.log,
     }
   }
