@@ -106,7 +106,7 @@ function closedAfterTest(site: Site): Site {
 
 const versionOn = async (pool: pg.Pool | pg.PoolClient, text = READ): Promise<number> => (await pool.query(text)).rows[0].version
 const asVisitor = <T>({ db }: Site, work: () => Promise<T>) => (db ? db.session().run(work) : work())
-const withLatest = <T>({ db }: Site, work: () => Promise<T>) => db!.session(undefined, LATEST).run(work)
+const withLatest = <T>({ db }: Site, work: () => Promise<T>) => db!.withOptions(LATEST, work)
 const pause = () => cluster.caughtUp().then(() => cluster.pause(REPLICA))
 
 async function resume(): Promise<void> {

@@ -98,7 +98,7 @@ test('with commit wait, a job finds its row only with latest', async () => {
   const request = () => order(db.pool)
   const control: Handler = job => finds(naive.pool, job)
   const handle: Handler = job => finds(db.pool, job)
-  const inWebProcess: Handler = job => db.session(undefined, { guarantee: 'latest' }).run(() => handle(job))
+  const inWebProcess: Handler = job => db.withOptions({ guarantee: 'latest' }, () => handle(job))
 
   await expectOnlyControlMisses(request, job => finds(worker.pool, job), control)
   await expectOnlyControlMisses(request, inWebProcess, control)

@@ -9,7 +9,7 @@ const cache = new LRUCache<number, Photo>({ max: 10_000 })
 
 async function cachedPhoto(id: number) {
   if (cache.has(id)) return cache.get(id)
-  const photo = await db.session(undefined, { guarantee: 'latest' }).run(() => findPhoto(id))
+  const photo = await db.withOptions({ guarantee: 'latest' }, () => findPhoto(id))
   if (photo !== null) cache.set(id, photo)
   return photo
 }
