@@ -1,4 +1,5 @@
 // Where a result was measured.
+import { readFileSync } from 'node:fs'
 import { cpus } from 'node:os'
 
 /** Returns the major version of the cluster's PostgreSQL. */
@@ -8,5 +9,14 @@ export async function postgresOf(cluster) {
 }
 
 export function machine(postgres) {
-  return { cpu: cpus()[0].model.trim(), cores: cpus().length, node: process.version, postgres, date: new Date().toISOString() }
+  // npm runs the benchmarks in the repository's root.
+  const { version } = JSON.parse(readFileSync('package.json', 'utf8'))
+  return {
+    tidemark: version,
+    cpu: cpus()[0].model.trim(),
+    cores: cpus().length,
+    node: process.version,
+    postgres,
+    date: new Date().toISOString(),
+  }
 }

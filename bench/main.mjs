@@ -4,16 +4,15 @@ import { parseArgs } from 'node:util'
 
 const BENCHMARKS = {
   relief: () => import('./relief.mjs'),
-  headline: () => import('./headline.mjs'),
   primary: () => import('./primary.mjs'),
   outage: () => import('./outage.mjs'),
-  // `npm run bench` compiles these two from bench/unleash and bench/overhead.
+  // `npm run bench` compiles these three from bench/unleash and bench/overhead.
   unleash: () => import('../.tmp/bench/unleash/run.js'),
+  'unleash-cost': () => import('../.tmp/bench/unleash/cost/run.js'),
   overhead: () => import('../.tmp/bench/overhead/run.js'),
   latest: () => import('./latest.mjs'),
   entries: () => import('./entries.mjs'),
   fleet: () => import('./fleet.mjs'),
-  callers: () => import('./callers.mjs'),
   catalog: () => import('./catalog.mjs'),
   proxy: () => import('./proxy.mjs'),
   clients: () => import('./clients.mjs'),
@@ -22,11 +21,11 @@ const BENCHMARKS = {
 /** The options that only some benchmarks take. */
 const ONLY_FOR = {
   engine: ['overhead'],
-  rounds: ['unleash', 'relief', 'headline', 'primary', 'overhead', 'proxy'],
+  rounds: ['unleash', 'unleash-cost', 'relief', 'primary', 'overhead', 'proxy'],
   only: ['unleash', 'relief', 'primary', 'outage', 'overhead', 'fleet', 'clients'],
-  rate: ['unleash', 'relief', 'headline', 'primary', 'outage'],
-  baseline: ['unleash'],
-  keep: ['unleash'],
+  rate: ['unleash', 'unleash-cost', 'relief', 'primary', 'outage'],
+  baseline: ['unleash', 'unleash-cost'],
+  keep: ['unleash', 'unleash-cost'],
   'dry-run': ['unleash'],
 }
 
@@ -35,33 +34,32 @@ const HELP = `Measures Tidemark against other solutions, on a separate test clus
 Usage: npm run bench -- <benchmark> [options]
 
 Benchmarks:
-  unleash   What each mode saves and costs under a real application, which it installs from npm (on Linux)
-  relief    How much of the primary's CPU each way to use a replica saves, and the writes that it misses (on Linux)
-  headline  Five rows of relief with longer rounds, in one table (on Linux)
-  primary   The CPU that a process adds to the primary while no replica serves: in a dry run, and at 3 s lag (on Linux)
-  outage    Write times, failed and stale pages while a replica is unhealthy, and in a switchover (on Linux)
-  overhead  The CPU that Tidemark takes in Node, relative to the driver's own pool (on Linux)
-  latest    The replicas' share of reads with the guarantee latest, under steady writes (on Linux)
-  entries   The primary's CPU for the entries of commit wait, by its number of connections (on Linux)
-  fleet     The primary's CPU for the polls and checks of each active process (on Linux)
-  callers   The replicas' shares with commit wait, for callers that send every tenth read to the primary
-  catalog   What the checks of the catalog cost the primary with many schemas (on Linux)
-  proxy     What tidemark proxy costs, against PgBouncer, pgpool-II and a relay, and its memory (on Linux)
-  clients   Django, Rails, JDBC and others through two proxies: missed writes, and the replicas' share
+  unleash       What each mode saves the primary under a real application, which it installs from npm (on Linux)
+  unleash-cost  That application's CPU, latency and memory with sessions and with commit wait (on Linux)
+  relief        How much of the primary's CPU each way to use a replica saves, and the writes that it misses (on Linux)
+  primary       The CPU that a process adds to the primary while no replica serves: in a dry run, and at 3 s lag (on Linux)
+  outage        Write times, failed and stale pages while a replica is unhealthy, and in a switchover (on Linux)
+  overhead      The CPU that Tidemark takes in Node, relative to the driver's own pool (on Linux)
+  latest        The replicas' share of reads with the guarantee latest, under steady writes (on Linux)
+  entries       The primary's CPU for the entries of commit wait, by its number of connections (on Linux)
+  fleet         The primary's CPU for the polls and checks of each active process (on Linux)
+  catalog       What the checks of the catalog cost the primary with many schemas (on Linux)
+  proxy         What tidemark proxy costs, against PgBouncer, pgpool-II and a relay, and its memory (on Linux)
+  clients       Django, Rails, JDBC and others through two proxies: missed writes, and the replicas' share
 
 Options:
       --quick      The same in less time. Use it to try a benchmark, and do not quote its numbers
       --engine E   overhead only: postgres or mysql. Default postgres
-      --rounds N   unleash, relief, headline, primary, overhead, proxy: how often each variant is measured
+      --rounds N   unleash, unleash-cost, relief, primary, overhead, proxy: how often each variant is measured
       --only TEXT  unleash, relief, primary, outage, overhead, fleet, clients: just the rows whose names contain TEXT; may be repeated
-      --rate N     unleash, relief, headline, primary, outage: pages a second. Lower it if a time is given as 'saturated'
+      --rate N     unleash, unleash-cost, relief, primary, outage: pages a second. Lower it if a time is given as 'saturated'
       --json       Print one JSON object
   -h, --help       Show this
 
-Options of unleash:
+Options of unleash and unleash-cost:
       --baseline TARBALL  Also measure this other build of Tidemark
       --keep FOLDER       Install below FOLDER, and keep the installation for the next run
-      --dry-run           Instead of measuring, compare each mode's dry run with the share that the replica then serves
+      --dry-run           unleash only: compare each mode's dry run with the share that the replica then serves
 
 bench/README.md explains each number.
 Exit codes: 0 measured, 1 failed, 2 the command line was not understood.`
@@ -122,7 +120,7 @@ for (const [option, names] of Object.entries(ONLY_FOR)) {
     refuse(`--${option} is for ${new Intl.ListFormat('en-GB').format(names)}`)
 }
 const rounds = wholeNumber('--rounds', values.rounds, 1, 100)
-const rate = wholeNumber('--rate', values.rate, name === 'unleash' ? 5 : 50, 10_000)
+const rate = wholeNumber('--rate', values.rate, name.startsWith('unleash') ? 5 : 50, 10_000)
 const engine = oneOf('--engine', values.engine, ['postgres', 'mysql'])
 const { quick, only, baseline, keep, 'dry-run': dryRun } = values
 if (baseline !== undefined && !existsSync(baseline))

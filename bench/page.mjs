@@ -2,6 +2,7 @@
 // `npm run build:bench && node bench/page.mjs`. It prints the tables, too. To measure the results again first:
 //
 //   npm run --silent bench -- unleash --json > docs/data/unleash.json
+//   npm run --silent bench -- unleash-cost --json > docs/data/unleash-cost.json
 //   npm run --silent bench -- relief --rate 120 --json > docs/data/relief.json
 //   npm run --silent bench -- primary --json > docs/data/primary.json
 //   npm run --silent bench -- outage --json > docs/data/outage.json
@@ -14,8 +15,9 @@
 //   npm run --silent bench -- clients --json > docs/data/clients.json
 import { readFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
+import { costs, tables as costTables } from '../.tmp/bench/unleash/cost/tables.js'
 import { image as unleashImage, picture as unleashPicture } from '../.tmp/bench/unleash/picture.js'
-import { costs as unleashCosts, tables as unleashTables } from '../.tmp/bench/unleash/tables.js'
+import { tables as unleashTables } from '../.tmp/bench/unleash/tables.js'
 import { tables as latestTables } from './latest/tables.mjs'
 import { percent } from './markdown.mjs'
 import { picture as outagePicture } from './outage/picture.mjs'
@@ -31,7 +33,8 @@ const OUTAGE_IMAGE = '![The time of a write in each second, while a replica dies
 
 /** Each name is that of a file in docs/data, and of a block in bench/README.md. */
 const TABLES = {
-  unleash: unleashTables,
+  unleash: result => unleashTables(withoutBaseline(result, 'turns')),
+  'unleash-cost': result => costTables(withoutBaseline(result, 'series')),
   relief: result => reliefTables(withLag(result)),
   primary,
   outage: result => `${OUTAGE_IMAGE}\n\n${outageTables(result)}`,
@@ -48,6 +51,9 @@ const resultOf = name => JSON.parse(readFileSync(`data/${name}.json`, 'utf8'))
 
 /** The results without lag are only in the data file. */
 const withLag = result => ({ ...result, rows: result.rows.filter(({ lagMs }) => lagMs > 0) })
+
+/** So are those of the build given with `--baseline`. */
+const withoutBaseline = (result, list) => ({ ...result, [list]: result[list].filter(({ baseline }) => baseline === undefined) })
 
 /** The range of the overhead's whole requests, and that of its other rows. A row whose control is off does not count. */
 function cost({ ratios }) {
@@ -72,14 +78,14 @@ function polling({ rows }) {
   ].join('\n')
 }
 
-/** The chart and its costs. `docs` is the path from the page to that folder. */
-function headline(result, docs) {
+/** The README's chart, and the costs below it. */
+function headline(saved, paid) {
   return [
-    unleashImage(result, `${docs}pictures/unleash.svg`),
-    "The price is latency, and CPU in the application. The last row includes the proxy's CPU.\n" +
-      'The latencies are rough, because the application and both servers share one small machine.',
-    unleashCosts(result),
-    where(result, `${docs}data/unleash.json`),
+    unleashImage(saved, 'docs/pictures/unleash.svg'),
+    where(saved, 'docs/data/unleash.json'),
+    `The price is CPU, latency and memory in the application. The ranges are those of ${paid.rounds} rounds.`,
+    costs(withoutBaseline(paid, 'series')),
+    where(paid, 'docs/data/unleash-cost.json'),
   ].join('\n\n')
 }
 
@@ -92,8 +98,7 @@ for (const [name, format] of Object.entries(TABLES)) {
   const result = resultOf(name)
   fill('../bench/README.md', name, `${format(result)}\n\n${where(result, `../docs/data/${name}.json`)}`)
 }
-fill('../README.md', 'unleash', headline(resultOf('unleash'), 'docs/'))
-fill('performance.md', 'unleash', headline(resultOf('unleash'), ''))
+fill('../README.md', 'unleash', headline(resultOf('unleash'), resultOf('unleash-cost')))
 fill('performance.md', 'cost', cost(resultOf('overhead')))
 fill('performance.md', 'polling', polling(resultOf('fleet')))
 writeFileSync('pictures/unleash.svg', unleashPicture(resultOf('unleash')))

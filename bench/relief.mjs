@@ -13,14 +13,14 @@ import { PIN_MS, PLAIN, REDIS, settingsFor, TIMER, WAYS } from './relief/ways.mj
 import { unsaturatedMs, watchBusy } from './saturation.mjs'
 
 /** The last is longer than the pin. */
-export const LAGS = [0, MAIN_LAG_MS, 3_000]
+const LAGS = [0, MAIN_LAG_MS, 3_000]
 
 export async function run({ only, ...options }) {
-  const result = await measure({ ...options, names: namesOf(only), lags: LAGS, slotMs: options.quick ? 500 : 2_000 })
+  const result = await measure({ ...options, names: namesOf(only), slotMs: options.quick ? 500 : 2_000 })
   return { result, table: tables(result) }
 }
 
-export async function measure({ names, lags, slotMs, quick, rounds = quick ? 1 : 3, rate = PAGES_PER_SECOND, progress }) {
+async function measure({ names, slotMs, quick, rounds = quick ? 1 : 3, rate = PAGES_PER_SECOND, progress }) {
   // At the long lag, `remote_apply` holds the connections of three seconds' writes. It gets enough for five.
   const maxWrites = Math.ceil(rate / 2)
   const cluster = await startCluster({ replicas: 1, settings: { ...settingsFor(1), max_connections: `${200 + maxWrites}` } })
@@ -38,7 +38,7 @@ export async function measure({ names, lags, slotMs, quick, rounds = quick ? 1 :
       await way.pages.warmUp(quick)
     }
     const rows = []
-    for (const lagMs of lags) {
+    for (const lagMs of LAGS) {
       await cluster.lag('replica-1', lagMs)
       const count = lagMs === MAIN_LAG_MS ? rounds : 1
       const turns = []

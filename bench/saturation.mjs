@@ -30,8 +30,14 @@ function idleMsPerCore() {
   return ((idle + ioWait) * MS_PER_TICK) / cores.length
 }
 
+const quietOf = samples => samples.filter(({ busy }) => busy <= MAX_BUSY)
+
+/** False if `busy` is low enough in at least half of the samples. */
+export function isSaturated(samples) {
+  return samples.length === 0 || quietOf(samples).length * 2 < samples.length
+}
+
 /** The median of the time `key` in the samples whose `busy` is low enough. `null` unless at least half of them are. */
 export function unsaturatedMs(samples, key) {
-  const quiet = samples.filter(({ busy }) => busy <= MAX_BUSY).map(sample => sample[key])
-  return quiet.length > 0 && quiet.length * 2 >= samples.length ? round(median(quiet), 2) : null
+  return isSaturated(samples) ? null : round(median(quietOf(samples).map(sample => sample[key])), 2)
 }

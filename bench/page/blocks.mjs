@@ -2,9 +2,9 @@
 import { count, milliseconds, percent, ratio, table, withRange } from '../markdown.mjs'
 
 /** The line under a table. `file` is the path from the page to the results. */
-export function where({ machine: { cpu, cores, node, postgres, mysql } }, file) {
+export function where({ machine: { tidemark, cpu, cores, node, postgres, mysql } }, file) {
   const server = mysql === undefined ? `PostgreSQL ${postgres}` : `MySQL ${mysql}`
-  return `${cpu}, ${cores} cores, Node ${node.replace(/^v|\..*/g, '')}, ${server}. [All results](${file}).`
+  return `Tidemark ${tidemark} on ${cpu}, ${cores} cores, Node ${node.replace(/^v|\..*/g, '')}, ${server}. [All results](${file}).`
 }
 
 const PATHS = {

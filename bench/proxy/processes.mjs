@@ -40,7 +40,8 @@ export function watchAllChildren(pid) {
 /** The exact CPU time of a process with one thread, in microseconds. */
 export const runUsOf = pid => Number.parseInt(readFileSync(`/proc/${pid}/schedstat`, 'utf8'), 10) / 1_000
 
-function runTimes(pid) {
+/** The CPU time of each living child in microseconds, by its process id as a string. */
+export function runTimes(pid) {
   const times = new Map()
   for (const child of childrenOf(pid)) {
     try {
@@ -52,7 +53,10 @@ function runTimes(pid) {
   return times
 }
 
-/** The resident memory in megabytes. */
-export function residentMb(pid) {
-  return Math.round(/^VmRSS:\s*(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))[1] / 1_024)
+/** The resident memory in megabytes: now, and at its highest so far. */
+export const residentMb = pid => megabytes(pid, /^VmRSS:\s*(\d+)/m)
+export const peakMb = pid => megabytes(pid, /^VmHWM:\s*(\d+)/m)
+
+function megabytes(pid, field) {
+  return Math.round(field.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))[1] / 1_024)
 }

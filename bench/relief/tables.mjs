@@ -12,9 +12,6 @@ export const OTHERS = ['always the primary', 'a replica, unchecked', "Rails' rul
 const LIBRARY = ['sessions', 'commit wait', 'latest']
 export const PICTURED = [...OTHERS, ...LIBRARY]
 
-/** The rows of the short table. */
-export const HEADLINED = ['always the primary', 'a replica, unchecked', "Rails' rule", 'sessions', 'commit wait']
-
 export const labelOf = option => (OTHERS.includes(option) ? option : `Tidemark, ${option}`)
 export const lagOf = ms => (ms === 0 ? 'no added lag' : `${ms < 1_000 ? `${ms} ms` : `${ms / 1_000} s`} lag`)
 
@@ -37,18 +34,4 @@ export function tables({ rows }) {
     return table([`With ${lagOf(lagMs)}`, ...columns.map(([title]) => title)], lines)
   }
   return distinct(rows, 'lagMs').map(tableOf).join('\n\n')
-}
-
-/** The short table, from the rows of two lags. */
-export function headline({ rows }) {
-  const lags = distinct(rows, 'lagMs')
-  const lines = HEADLINED.map(option => {
-    const [short, long] = lags.map(lagMs => rows.find(row => row.option === option && row.lagMs === lagMs))
-    const atShortLag = [cpuOf(short), milliseconds(short.writeMs), missed(short)]
-    return [OTHERS.includes(option) ? option : `**${option}**`, ...atShortLag, percent(long.replicaShare), missed(long)]
-  })
-
-  const [short, long] = lags.map(lagOf)
-  const titles = ["Primary's CPU", 'Write, ms', 'Stale pages', `Reads offloaded at ${long}`, `Stale at ${long}`]
-  return table([`With ${short}`, ...titles], lines)
 }

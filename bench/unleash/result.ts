@@ -1,6 +1,5 @@
 /** The benchmark's samples, as stored in docs/data/unleash.json, and their summary. */
 import { median, spread } from '../measure.mjs'
-import { unsaturatedMs } from '../saturation.mjs'
 import { type Mode, PLAIN } from './modes.js'
 
 export const LAGS_MS = { low: 10, spike: 2_000 }
@@ -16,12 +15,7 @@ export interface Sample {
   readonly appCpu: number
   readonly proxyCpu: number
   readonly yardstickMs: number
-  /** The utilisation of the machine, the application's main thread or the proxy, whichever is greatest. */
-  readonly busy: number
   readonly replicaShare: number
-  /** The median latencies of a browser's GET, and of a write. */
-  readonly readMs: number
-  readonly writeMs: number
   readonly checked: number
   readonly missed: number
   readonly errors: readonly string[]
@@ -50,9 +44,6 @@ export interface Row extends Pick<Turn, 'mode' | 'baseline'> {
   readonly app: number
   readonly primaryCpu: number
   readonly replicaShare: number
-  /** `null` on a saturated machine. */
-  readonly readMs: number | null
-  readonly writeMs: number | null
   readonly checked: number
   readonly missed: number
   readonly errors: number
@@ -81,8 +72,6 @@ export function rowsOf(turns: readonly Turn[], phase: Phase): Row[] {
       app: median(relative(appCost)),
       primaryCpu: median(samples.map(sample => sample.primaryCpu)),
       replicaShare: median(samples.map(sample => sample.replicaShare)),
-      readMs: unsaturatedMs(samples, 'readMs'),
-      writeMs: unsaturatedMs(samples, 'writeMs'),
       checked: total(sample => sample.checked),
       missed: total(sample => sample.missed),
       errors: total(sample => sample.errors.length),

@@ -1,57 +1,27 @@
 /**
- * Measures what each mode saves and costs under Unleash, a feature flag server that uses Express and Knex.
+ * Measures what each mode saves the primary under Unleash, a feature flag server that uses Express and Knex.
  * Linux only: it reads /proc. bench/README.md describes the method.
  */
-import { execFileSync, spawnSync } from 'node:child_process'
-import { mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join, resolve } from 'node:path'
-import { machine, postgresOf } from '../machine.mjs'
+import { spawnSync } from 'node:child_process'
 import { isChosen } from '../measure.mjs'
-import type { DeploymentOptions } from './deployment.js'
 import { checkDryRun, describePrediction, type Prediction } from './dry-run.js'
-import { type Build, installBuild, installUnleash, nodeForUnleash, packCheckout, UNLEASH_VERSION } from './install.js'
+import { UNLEASH_VERSION } from './install.js'
 import { type Mode, PLAIN, TIDEMARK_MODES, UNCHECKED } from './modes.js'
 import { prepare } from './prepare.js'
 import { labelOf, type Result, type Sizes, type Turn } from './result.js'
 import { withServers } from './servers.js'
+import { installBuilds, machineOf, type Options, type Report, type Variant, variantsOf } from './setup.js'
 import { tables } from './tables.js'
 import { type Stage, takeTurn } from './turn.js'
-
-interface Options {
-  readonly quick: boolean
-  readonly rounds?: number | undefined
-  readonly rate?: number | undefined
-  readonly only?: readonly string[] | undefined
-  readonly baseline?: string | undefined
-  readonly keep?: string | undefined
-  readonly dryRun?: boolean | undefined
-  readonly progress: (text: string) => void
-}
-
-interface Report {
-  readonly result: object
-  readonly table: string
-}
-
-type Variant = DeploymentOptions & Pick<Turn, 'baseline'>
 
 const RATE = 40
 const FULL: Sizes = { warmUp: 1_200, settle: 200, low: 600, spike: 400 }
 const QUICK: Sizes = { warmUp: 100, settle: 0, low: 100, spike: 100 }
 
 export async function run(options: Options): Promise<Report> {
-  const { quick, baseline, keep, progress, rate = RATE } = options
+  const { quick, progress, rate = RATE } = options
   const modes = chooseModes(options)
-  const node = nodeForUnleash()
-  // Dying from the signal would skip the cleanup of the child processes and the folder.
-  for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1))
-
-  progress(`installing Unleash ${UNLEASH_VERSION}`)
-  const folder = keep === undefined ? temporaryFolder() : resolve(keep, 'tidemark-unleash')
-  installUnleash(folder)
-  const build = installBuild(join(folder, 'checkout'), packCheckout(folder), node)
-  const other = baseline === undefined ? undefined : installBuild(join(folder, 'baseline'), baseline, node)
+  const { build, other } = installBuilds(options)
 
   progress('creating accounts and flags')
   return withServers(async servers => {
@@ -70,20 +40,6 @@ function chooseModes({ only, dryRun }: Options): Mode[] {
   return modes
 }
 
-function temporaryFolder(): string {
-  const folder = mkdtempSync(join(tmpdir(), 'tidemark-unleash-'))
-  process.once('exit', () => rmSync(folder, { recursive: true, force: true }))
-  return folder
-}
-
-/** The two builds of a mode follow each other, so that the machine's speed changes little between them. */
-function variantsOf(modes: readonly Mode[], build: Build, other?: Build): Variant[] {
-  return modes.flatMap((mode): Variant[] => {
-    const current = { mode, build }
-    return other === undefined || mode === UNCHECKED ? [current] : [current, { mode, build: other, baseline: other.version }]
-  })
-}
-
 /** The unchanged application runs before and after each round, and every second round has the reverse order. */
 async function measure(stage: Stage, plain: Variant, variants: Variant[], { rounds = 1, progress }: Options): Promise<Report> {
   const order = [plain]
@@ -95,9 +51,8 @@ async function measure(stage: Stage, plain: Variant, variants: Variant[], { roun
     turns.push({ mode: variant.mode, baseline: variant.baseline, ...(await takeTurn(stage, variant)) })
   }
 
-  const node = execFileSync(plain.build.node, ['--version'], { encoding: 'utf8' }).trim()
-  const where = { ...machine(await postgresOf(stage.servers.cluster)), node }
-  const result: Result = { machine: where, unleash: UNLEASH_VERSION, rate: stage.rate, rounds, sizes: stage.sizes, turns }
+  const machine = await machineOf(stage.servers, plain.build)
+  const result: Result = { machine, unleash: UNLEASH_VERSION, rate: stage.rate, rounds, sizes: stage.sizes, turns }
   return { result, table: tables(result) }
 }
 

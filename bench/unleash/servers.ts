@@ -24,17 +24,31 @@ export async function withServers<T>(work: (servers: Servers) => Promise<T>): Pr
   try {
     await cluster.query('primary', "create role app login password 'app'")
     await cluster.query('primary', 'create database unleash owner app')
-    return await work({ cluster, primary: await serverOf(cluster, 'primary'), replica: await serverOf(cluster, REPLICA) })
+    return await work(await serversOf(cluster, 'unleash'))
   } finally {
     await cluster.close()
   }
 }
 
-async function serverOf(cluster: Cluster, node: string): Promise<Server> {
+/** The same servers, with a copy of the application's database. Nobody may be connected to the original. */
+export async function copyDatabase({ cluster }: Servers, name: string): Promise<Servers> {
+  await cluster.query('primary', `create database ${name} template unleash owner app`)
+  return serversOf(cluster, name)
+}
+
+async function serversOf(cluster: Cluster, database: string): Promise<Servers> {
+  return { cluster, primary: await serverOf(cluster, 'primary', database), replica: await serverOf(cluster, REPLICA, database) }
+}
+
+async function serverOf(cluster: Cluster, node: string, database: string): Promise<Server> {
   const admin = new URL(cluster.url(node))
-  admin.pathname = 'unleash'
+  admin.pathname = database
   const [row] = await cluster.query<{ file: string }>(node, "select pg_read_file('postmaster.pid') as file")
-  return { url: `postgres://app:app@${admin.host}/unleash`, adminUrl: admin.href, postmasterPid: Number.parseInt(row!.file, 10) }
+  return {
+    url: `postgres://app:app@${admin.host}/${database}`,
+    adminUrl: admin.href,
+    postmasterPid: Number.parseInt(row!.file, 10),
+  }
 }
 
 /** Runs the text on a new connection. */

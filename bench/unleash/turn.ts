@@ -1,7 +1,6 @@
 /** One mode's turn: new processes, a warmup, and a measurement at low lag and in a lag spike. */
-import { median, round } from '../measure.mjs'
-import { cpuUsOf, runUsOf, watchAllChildren } from '../proxy/processes.mjs'
-import { watchBusy } from '../saturation.mjs'
+import { round } from '../measure.mjs'
+import { cpuUsOf, watchAllChildren } from '../proxy/processes.mjs'
 import { type Deployment, type DeploymentOptions, withDeployment } from './deployment.js'
 import { Load } from './load.js'
 import { Mix } from './mix.js'
@@ -31,9 +30,12 @@ export async function withFreshStart<T>(
   for (const text of ['vacuum', 'checkpoint']) await queryOnce(primary.adminUrl, text)
   await cluster.caughtUp(undefined, PATIENTLY)
 
+  return withDeployment(servers, options, async deployment => work(deployment, await mixFor(servers, accounts, deployment)))
+}
+
+export async function mixFor({ primary }: Servers, accounts: Accounts, { port }: Deployment): Promise<Mix> {
   const flags = await queryOnce(primary.url, FLAG_STATES)
-  const enabled = new Map<string, boolean>(flags.map(row => [row.feature_name, row.enabled]))
-  return withDeployment(servers, options, deployment => work(deployment, new Mix(deployment.port, accounts, enabled)))
+  return new Mix(port, accounts, new Map(flags.map(row => [row.feature_name, row.enabled])))
 }
 
 export function takeTurn(stage: Stage, options: DeploymentOptions): Promise<Record<Phase, Sample>> {
@@ -64,8 +66,6 @@ async function measurePhase({ servers, sizes, rate }: Stage, deployment: Deploym
     ...cpu,
     yardstickMs: round(yardstickMs, 3),
     replicaShare: round((after.onReplica - before.onReplica) / Math.max(1, after.total - before.total), 3),
-    readMs: round(median(load.latenciesMs.browser), 1),
-    writeMs: round(median(load.latenciesMs.write), 1),
     checked: settling.checked + load.checked,
     missed: settling.missed + load.missed,
     errors: [...settling.errors, ...load.errors],
@@ -75,15 +75,13 @@ async function measurePhase({ servers, sizes, rate }: Stage, deployment: Deploym
 /** `seconds` is the planned duration, so that a mode that finishes late does not look cheaper. */
 function watchCpu({ primary }: Servers, { appPid, proxyPid }: Deployment, seconds: number) {
   const proxyUs = () => (proxyPid === undefined ? 0 : cpuUsOf(proxyPid))
-  const before = { appUs: cpuUsOf(appPid), mainThreadUs: runUsOf(appPid), proxyUs: proxyUs() }
+  const before = { appUs: cpuUsOf(appPid), proxyUs: proxyUs() }
   const primaryUs = watchAllChildren(primary.postmasterPid)
-  const busy = watchBusy(proxyPid)
 
   const msPerSecond = (us: number) => round(us / 1_000 / seconds, 1)
   return () => ({
     primaryCpu: msPerSecond(primaryUs()),
     appCpu: msPerSecond(cpuUsOf(appPid) - before.appUs),
     proxyCpu: msPerSecond(proxyUs() - before.proxyUs),
-    busy: Math.max(busy(), round(msPerSecond(runUsOf(appPid) - before.mainThreadUs) / 1_000, 2)),
   })
 }

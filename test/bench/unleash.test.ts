@@ -1,10 +1,11 @@
-/** The arithmetic behind the README's chart. The benchmark itself does not run in the tests. */
+/** The arithmetic behind the README's chart and table. The benchmarks themselves do not run in the tests. */
 import { expect, test } from 'vitest'
+import * as cost from '../../bench/unleash/cost/result.js'
 import { type Mode, PLAIN } from '../../bench/unleash/modes.js'
 import { rowsOf, type Sample, type Turn } from '../../bench/unleash/result.js'
 
-const CPU = { primaryCpu: 200, appCpu: 300, proxyCpu: 0, yardstickMs: 2, busy: 0.5 }
-const USUAL: Sample = { ...CPU, replicaShare: 0, readMs: 20, writeMs: 30, checked: 40, missed: 0, errors: [] }
+const CPU = { primaryCpu: 200, appCpu: 300, proxyCpu: 0, yardstickMs: 2 }
+const USUAL: Sample = { ...CPU, replicaShare: 0, checked: 40, missed: 0, errors: [] }
 
 const turn = (mode: Mode, low: Partial<Sample> = {}): Turn => ({ mode, low: { ...USUAL, ...low }, spike: USUAL })
 
@@ -25,7 +26,19 @@ test('a missed write in any round counts, and only for its own build', () => {
   ])
 })
 
-test('a saturated turn reports no latency', () => {
-  const rows = rowsOf([turn(PLAIN), turn('sessions', { busy: 0.9 })], 'low')
-  expect(rows.map(({ readMs }) => readMs)).toEqual([20, null])
+function series(mode: Mode, rounds: readonly Partial<cost.Sample>[]): cost.Series {
+  const cpu = { appCpu: 100, mainThreadCpu: 90, primaryCpu: 50, busy: 0.4 }
+  const usual = { ...cpu, reads: { total: 0, onReplica: 0 }, readsMs: [20], writesMs: [30], missed: 0, errors: [] }
+  return { mode, peakMb: 300, samples: rounds.map((sample, round) => ({ ...usual, round, ...sample })) }
+}
+
+test("the application's cost includes a rare expensive turn, and its range compares equal rounds", () => {
+  const plain = series(PLAIN, [{ appCpu: 100 }, { appCpu: 200 }, { appCpu: 100 }])
+  const sessions = series('sessions', [{ appCpu: 120 }, { appCpu: 240 }, { appCpu: 240 }])
+  expect(cost.rowsOf([plain, sessions])[1]?.appCpu).toEqual({ overall: 1.5, min: 1.2, max: 2.4 })
+})
+
+test('a saturated machine reports no latency', () => {
+  const rows = cost.rowsOf([series(PLAIN, [{}]), series('sessions', [{ busy: 0.9 }])])
+  expect(rows).toMatchObject([{ readMs: { overall: 20 } }, { readMs: null }])
 })

@@ -20,7 +20,7 @@ test.concurrent.each([[['--help']], [['relief', '-h']]])('%j explains itself on 
 })
 
 test.concurrent.each([
-  [[], /expected one of relief, headline, primary/],
+  [[], /expected one of relief, primary/],
   [['fly'], /expected one of .*, not 'fly'/],
   [['toString'], /expected one of .*, not 'toString'/],
   [['relief', 'twice'], /not 'relief twice'/],

@@ -1,0 +1,63 @@
+/** What `unleash` and `unleash-cost` share: their options, and the builds that they compare. */
+import { execFileSync } from 'node:child_process'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join, resolve } from 'node:path'
+import { machine, postgresOf } from '../machine.mjs'
+import type { DeploymentOptions } from './deployment.js'
+import { type Build, installBuild, installUnleash, nodeForUnleash, packCheckout, UNLEASH_VERSION } from './install.js'
+import { type Mode, UNCHECKED } from './modes.js'
+import type { Turn } from './result.js'
+import type { Servers } from './servers.js'
+
+export interface Options {
+  readonly quick: boolean
+  readonly rounds?: number | undefined
+  readonly rate?: number | undefined
+  readonly only?: readonly string[] | undefined
+  readonly baseline?: string | undefined
+  readonly keep?: string | undefined
+  readonly dryRun?: boolean | undefined
+  readonly progress: (text: string) => void
+}
+
+export interface Report {
+  readonly result: object
+  readonly table: string
+}
+
+export type Variant = DeploymentOptions & Pick<Turn, 'baseline'>
+
+/** Installs Unleash, this checkout, and the build given with `--baseline`. */
+export function installBuilds({ baseline, keep, progress }: Options): { build: Build; other: Build | undefined } {
+  const node = nodeForUnleash()
+  // Dying from the signal would skip the cleanup of the child processes and the folder.
+  for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1))
+
+  progress(`installing Unleash ${UNLEASH_VERSION}`)
+  const folder = keep === undefined ? temporaryFolder() : resolve(keep, 'tidemark-unleash')
+  installUnleash(folder)
+  const build = installBuild(join(folder, 'checkout'), packCheckout(folder), node)
+  const other = baseline === undefined ? undefined : installBuild(join(folder, 'baseline'), baseline, node)
+  return { build, other }
+}
+
+function temporaryFolder(): string {
+  const folder = mkdtempSync(join(tmpdir(), 'tidemark-unleash-'))
+  process.once('exit', () => rmSync(folder, { recursive: true, force: true }))
+  return folder
+}
+
+/** The two builds of a mode follow each other, so that the machine's speed changes little between them. */
+export function variantsOf(modes: readonly Mode[], build: Build, other?: Build): Variant[] {
+  return modes.flatMap((mode): Variant[] => {
+    const current = { mode, build }
+    return other === undefined || mode === UNCHECKED ? [current] : [current, { mode, build: other, baseline: other.version }]
+  })
+}
+
+/** Names the Node that runs Unleash, which may be newer than this one. */
+export async function machineOf({ cluster }: Servers, build: Build): Promise<object> {
+  const node = execFileSync(build.node, ['--version'], { encoding: 'utf8' }).trim()
+  return { ...machine(await postgresOf(cluster)), node }
+}
