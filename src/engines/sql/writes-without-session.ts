@@ -24,6 +24,8 @@ export class NoSessionError extends TidemarkError {
 
 /** After this many places, no more are logged, and no more stacks are taken. */
 const MAX_PLACES = 100
+/** A stack is expensive, but several places may send one statement. So a warning takes this many for each. */
+const MAX_STACKS = 20
 const LOG_KIND = 'write-without-session'
 /** An ORM and Tidemark may stand between the application and the statement. */
 const STACK_DEPTH = 40
@@ -40,6 +42,8 @@ export class WriteGuard {
   readonly #log: OperatorLog
   /** The places of announced statements, by their text. */
   readonly #announced = new RecentMap<string, string>(MAX_PLACES)
+  /** Texts that differ only in their values usually share one analysis. */
+  readonly #stacksTaken = new WeakMap<SqlStatement, number>()
 
   constructor(mode: WritesWithoutSession | undefined, analyse: (text: string) => SqlStatement, log: OperatorLog) {
     this.#mode = mode ?? 'warn'
@@ -54,7 +58,13 @@ export class WriteGuard {
   check(text: string | undefined, isAhead: boolean): void {
     const isWatched =
       this.#mode === 'error' || (this.#mode === 'warn' && this.usesSessions && this.#log.count(LOG_KIND) < MAX_PLACES)
-    if (!isWatched || text === undefined || !changesRows(this.#analyse(text), text)) return
+    if (!isWatched || text === undefined) return
+
+    const statement = this.#analyse(text)
+    const stacks = this.#stacksTaken.get(statement) ?? 0
+    if (stacks >= MAX_STACKS || !changesRows(statement, text)) return
+    if (this.#mode === 'warn') this.#stacksTaken.set(statement, stacks + 1)
+
     const place = placeOfCaller() ?? this.#announced.get(text)
     if (isAhead && place !== undefined) this.#announced.set(text, place)
     if (isAhead && this.#mode === 'error') return

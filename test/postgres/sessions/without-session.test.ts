@@ -47,6 +47,24 @@ test('a write without a session is logged once for each place, when the process 
   expect(lines).toEqual([placed, placed, beginning].map(line => expect.stringMatching(line)))
 })
 
+test('a frequent write stops costing a stack trace, and hides no other write to its table', async () => {
+  const { db, lines } = await open()
+  db.session()
+  const write = (value: number) => db.pool.query(`insert into notes values ('${value}')`)
+  for (let value = 0; value < 30; value++) await write(value)
+
+  const { prepareStackTrace } = Error
+  let stacks = 0
+  Error.prepareStackTrace = () => stacks++
+  const written = write(30)
+  Error.prepareStackTrace = prepareStackTrace
+  await written
+  await db.pool.query("insert into notes (text) values ('other')")
+
+  expect(stacks).toBe(0)
+  expect(lines).toHaveLength(2)
+})
+
 test('with one server, where the driver sends the statement later, the place is known too', async () => {
   const { db, lines } = await open({ replicas: [] })
   db.session()
