@@ -58,13 +58,15 @@ export class AttachedRunner {
     const release: (error?: unknown) => unknown = Reflect.get(owner, name)
 
     Reflect.set(owner, name, (error?: unknown) => {
-      this.#onIdle = () => {
+      // Assigned straight to the field, V8 would allocate it in the old generation, and the runner would follow.
+      const releaseNow = () => {
         this.#onIdle = undefined
         if (owner === connection) Reflect.set(owner, name, release)
         removeHint?.()
         return release.call(owner, error)
       }
-      return this.#running === 0 || error ? this.#onIdle() : undefined
+      this.#onIdle = releaseNow
+      return this.#running === 0 || error ? releaseNow() : undefined
     })
     return connection
   }

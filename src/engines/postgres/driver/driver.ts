@@ -3,6 +3,7 @@ import { createRequire } from 'node:module'
 import type pg from 'pg'
 import { builtInPeers, requirePeer } from '../../../core/support/require-peer.js'
 import { type Connection, type QueryInput, queryClassOf, rowModeOf } from './driver-query.js'
+import { forgetRows, newestQuery, type SentQuery } from './forget-rows.js'
 import { timeoutOf } from './query-timeout.js'
 import { withSettings } from './with-settings.js'
 
@@ -67,16 +68,20 @@ export function send(
   callback: QueryCallback,
   timeoutMs?: number,
 ): void {
-  let called = false
+  let waiting: QueryCallback | undefined = callback
+  let sent: SentQuery | undefined
   let sending = true
   let name: string | undefined
   const once: QueryCallback = (error, result) => {
-    if (called) return
-    called = true
+    const answer = waiting
+    if (answer === undefined) return
+    waiting = undefined
+    if (!error) forgetRows(sent, result)
     // The driver could not serialise a value, and has closed the prepared statement.
     if (sending && name) delete connection.connection?.parsedStatements?.[name]
-    callback(error, result)
+    answer(error, result)
   }
+
   const query = connection.query as (input: unknown, values?: unknown, callback?: QueryCallback) => void
   try {
     const input = prepareInput(connection, statement)
@@ -90,6 +95,7 @@ export function send(
     } else {
       query.call(connection, timeoutMs === undefined ? input : withSettings(input, { query_timeout: timeoutMs }), values, once)
     }
+    sent = newestQuery(connection)
   } catch (error) {
     process.nextTick(once, error as Error)
   }

@@ -12,12 +12,12 @@ import { OWN_TYPES } from '../server/own-types.js'
 import type { QueryCallback, QueryInput } from './driver.js'
 import { codeOf } from './driver-errors.js'
 import { type Connection, type DriverQuery, extendedOnce, type QueryClass, rowModeOf, type Wire } from './driver-query.js'
-import { type DriverStep, decides, type Reply } from './steps.js'
+import { type DriverStep, decides, Reply } from './steps.js'
 
 /** How far the server has answered one request. */
 export class Progress {
   readonly steps: readonly DriverStep[]
-  readonly reply: Reply
+  reply: Reply
   /** The step that the server answers next. -1 before and while the request is sent. */
   at = -1
   columns: readonly Column[] | undefined
@@ -32,6 +32,11 @@ export class Progress {
   constructor(steps: readonly DriverStep[], reply: Reply) {
     this.steps = steps
     this.reply = reply
+  }
+
+  /** For a request that has been answered, because the reply will hold its rows (`forget-rows.ts`). */
+  dropReply(): void {
+    this.reply = new Reply()
   }
 
   get isAtStatement(): boolean {

@@ -4,6 +4,7 @@ import { queueMicrotask } from '../../../core/support/timers.js'
 import { OWN_TYPES } from '../server/own-types.js'
 import { type Connection, prepareInput, type QueryCallback, type QueryInput, send, setPipelined } from './driver.js'
 import { avoidQueryClass, queryClassOf } from './driver-query.js'
+import { forgetRows, newestQuery, type SentQuery } from './forget-rows.js'
 import type { TimedQuery } from './query-timeout.js'
 import { Progress, requestClassOf, restoreCopies } from './request.js'
 import { type DriverStep, type Plan, Reply } from './steps.js'
@@ -78,10 +79,19 @@ function sendRequest(
 
   const Request = requestClassOf(Query)
   const progress = new Progress(steps, reply)
+  let waiting: QueryCallback | undefined = callback
+  let sent: SentQuery | undefined
   const onAnswer: QueryCallback = (error, result) => {
-    if (!error && progress.at < steps.length) failUnanswered(connection, progress)
-    callback(error, result)
+    const answer = waiting
+    if (!error) {
+      if (progress.at < steps.length) failUnanswered(connection, progress)
+      waiting = undefined
+      progress.dropReply()
+      forgetRows(sent, result)
+    }
+    answer?.(error, result)
   }
+
   try {
     restoreCopies(connection, Query)
     const request = steps.some(isStatement)
@@ -89,6 +99,7 @@ function sendRequest(
       : new Request(first.sql!.text, undefined, onAnswer, progress)
     request.query_timeout = timeoutMs
     connection.query(request as unknown as pg.Submittable)
+    sent = newestQuery(connection)
   } catch (error) {
     process.nextTick(callback, error as Error)
   }
