@@ -114,6 +114,15 @@ export class Attachment {
     }
   }
 
+  /** As {@link acquire}, for a single read: see `OrmEngine.defer`. */
+  acquireDeferred(): Connection | undefined {
+    if (this.isDraining || this.#lifecycle.isReopening) return undefined
+
+    const connection = this.#engine.defer?.(this.db.pool)
+    if (connection !== undefined) this.#lent.set(connection, connection)
+    return connection
+  }
+
   /** Returns false for a connection that was released before, or is from the ORM's own pool. */
   release(lent: Connection, discard: boolean): boolean {
     const connection = this.#lent.get(lent)

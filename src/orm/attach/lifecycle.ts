@@ -31,6 +31,10 @@ export class Lifecycle {
     return this.db.partsForAdapter().isClosed
   }
 
+  get isReopening(): boolean {
+    return this.#pending !== undefined
+  }
+
   close(): Promise<void> {
     this.#pending = undefined
     return this.db.close()

@@ -37,6 +37,8 @@ export interface OrmEngine {
   /** Starts a database from `create` again. Throws `ConfigurationError`. */
   reopen(db: AttachedDatabase, settings: OrmSettings, options: AttachOptions): void
   checkOut(pool: unknown): Promise<Connection>
+  /** A cheaper stand-in for {@link checkOut}, if the ORM will send one read. `undefined`: there is none now. */
+  defer?(pool: unknown): Connection | undefined
   release(connection: Connection, discard: boolean): void
   /** Cancels the running statement, on whichever server it runs. Needs no connection of the pool. */
   cancel(connection: Connection): Promise<void>

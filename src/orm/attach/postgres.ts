@@ -6,6 +6,7 @@ import { copyOf, withUser } from '../../engines/postgres/driver/client-config.js
 import type { Driver } from '../../engines/postgres/driver/driver.js'
 import { LOGIN_TIMEOUT_MS } from '../../engines/postgres/driver/limit-logins.js'
 import { checkoutOf } from '../../engines/postgres/pool/client-checkouts.js'
+import { DEFER_CLIENT, DeferredClient, type DeferringPool } from '../../engines/postgres/pool/deferred-client.js'
 import { mergedConfig } from './merged-config.js'
 import type { AttachedDatabase, AttachOptions } from './options.js'
 import type { DriverOptions, OrmEngine, OrmSettings } from './orm-engine.js'
@@ -28,8 +29,12 @@ export function ormEngine(driver: Driver): OrmEngine {
     create: (settings, options) => new Tidemark(configOf(settings, options), withLogins) as unknown as AttachedDatabase,
     reopen: (db, settings, options) => (db as unknown as Tidemark).reopen(configOf(settings, options), withLogins),
     checkOut: pool => (pool as pg.Pool).connect(),
+    defer: pool => (pool as DeferringPool)[DEFER_CLIENT](),
     release: (client, discard) => (client as pg.PoolClient).release(discard),
-    cancel: async client => checkoutOf(client)?.cancel(false),
+    async cancel(lent) {
+      const client = lent instanceof DeferredClient ? lent.client : lent
+      return client && checkoutOf(client)?.cancel(false)
+    },
     isTimeout: ({ message }) => /(timeout exceeded when trying to connect|due to connection timeout)$/.test(message),
   }
 }

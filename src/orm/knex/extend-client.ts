@@ -1,6 +1,8 @@
 import type { Readable, Transform } from 'node:stream'
 import type { Attachment } from '../attach/attachment.js'
+import { convertErrors, deferClient } from './extend-runner.js'
 import type { KnexClient, KnexConfig, KnexConnection, TarnPool, TransactionBody } from './internals.js'
+import { singleReadTest } from './single-reads.js'
 
 /**
  * Teaches a client that its connections are lazy, and may lead to any server. It gets a subclass of its own, because Knex
@@ -16,11 +18,10 @@ export function extendClient(
   const rethrow = (error: unknown) => Promise.reject(toKnexError(error))
 
   class AttachedClient extends Dialect {
-    /** Converts outside of the runner's `query`, which would take a `KnexTimeoutError` for that of `.timeout()`. */
     override runner(builder: unknown) {
       const runner = super.runner(builder)
-      const query = runner.query.bind(runner)
-      runner.query = statement => query(statement).catch(rethrow)
+      if (isSingleRead(runner)) deferClient(runner)
+      convertErrors(runner, attachment, toKnexError)
       return runner
     }
 
@@ -37,10 +38,7 @@ export function extendClient(
     }
 
     override stream(connection: KnexConnection, statement: object, stream: Transform, options: unknown) {
-      const emit = stream.emit.bind(stream)
-      stream.emit = (event: string, ...args: unknown[]) => emit(event, ...(event === 'error' ? args.map(toKnexError) : args))
-      // Knex 2 leaves the cursor of an abandoned stream open, and that would hold its connection for good.
-      stream.once('pipe', (source: Readable) => stream.once('close', () => source.destroy()))
+      extendStream(stream, toKnexError)
       return super.stream(connection, statement, stream, options)
     }
 
@@ -62,7 +60,15 @@ export function extendClient(
     }
   }
 
+  const isSingleRead = singleReadTest(AttachedClient.prototype)
   // Libraries recognize the dialect by this name.
   Object.defineProperty(AttachedClient, 'name', { value: Dialect.name })
   Object.setPrototypeOf(client, AttachedClient.prototype)
+}
+
+function extendStream(stream: Transform, toKnexError: (error: unknown) => unknown): void {
+  const emit = stream.emit.bind(stream)
+  stream.emit = (event: string, ...args: unknown[]) => emit(event, ...(event === 'error' ? args.map(toKnexError) : args))
+  // Knex 2 leaves the cursor of an abandoned stream open, and that would hold its connection for good.
+  stream.once('pipe', (source: Readable) => stream.once('close', () => source.destroy()))
 }

@@ -6,6 +6,26 @@ export interface KnexConnection extends Connection {
   __knexUid?: string
   /** Set when the connection must not be used again. */
   __knex__disposed?: unknown
+  /** Only a `DeferredClient` has these two. */
+  readonly connectMessage?: string | undefined
+  checkOut?(): Promise<unknown>
+}
+
+/** A query builder, a schema builder or a raw statement. */
+interface KnexBuilder {
+  readonly isRawInstance?: boolean
+  readonly sql?: unknown
+  readonly _method?: string
+  readonly _connection?: unknown
+  readonly _timeout?: number
+}
+
+export interface KnexRunner {
+  readonly client: KnexClient
+  readonly builder: KnexBuilder | undefined
+  readonly connection: KnexConnection | undefined
+  run(): Promise<unknown>
+  query(query: { readonly timeout?: number }): Promise<unknown>
 }
 
 export interface TarnPool {
@@ -55,14 +75,14 @@ export interface KnexClient {
   cancelQuery(connection: KnexConnection): Promise<unknown>
   query(connection: KnexConnection, query: string | object): Promise<unknown>
   stream(connection: KnexConnection, query: object, stream: Transform, options: unknown): Promise<unknown>
-  runner(builder: unknown): { query(query: object): Promise<unknown> }
+  runner(builder: unknown): KnexRunner
   transaction(body: TransactionBody, ...others: unknown[]): unknown
 }
 
-/** The client and those of its prototypes that define `method` themselves. The most basic one is last. */
-export function ownersOf(client: KnexClient, method: string): KnexClient[] {
-  const owners: KnexClient[] = []
-  for (let owner = client; owner !== null; owner = Object.getPrototypeOf(owner)) {
+/** The object and those of its prototypes that define `method` themselves. The most basic one is last. */
+export function ownersOf<T extends object>(object: T, method: string): T[] {
+  const owners: T[] = []
+  for (let owner = object; owner !== null; owner = Object.getPrototypeOf(owner)) {
     if (Object.hasOwn(owner, method)) owners.push(owner)
   }
   return owners

@@ -3,6 +3,18 @@ import type { Attachment } from '../attach/attachment.js'
 import type { KnexConnection, TarnPool } from './internals.js'
 
 let checkouts = 0
+/** Knex passes no argument to `acquire`, but reaches it synchronously. */
+let deferringPool: TarnPool | undefined
+
+/** If `acquiring` asks the pool for a connection before it returns, it may get a deferred client. */
+export function whileDeferring<T>(pool: TarnPool | undefined, acquiring: () => T): T {
+  deferringPool = pool
+  try {
+    return acquiring()
+  } finally {
+    deferringPool = undefined
+  }
+}
 
 /**
  * Makes Knex's pool lend Tidemark's connections. The object stays, because copies from `withUserParams()` share it. Its
@@ -14,8 +26,11 @@ export function redirectPool(pool: TarnPool, attachment: Attachment, toKnexError
   const ownClosed = Promise.allSettled(pool.pendingAcquires.map(({ promise }) => promise)).then(() => closeConnections(pool))
 
   async function acquire(): Promise<KnexConnection> {
+    const mayDefer = deferringPool === pool && pool.acquire === methods.acquire && pool.release === methods.release
+    deferringPool = undefined
+
     try {
-      const connection: KnexConnection = await attachment.acquire()
+      const connection: KnexConnection = (mayDefer && attachment.acquireDeferred()) || (await attachment.acquire())
       connection.__knexUid ??= `__knexUid-tidemark-${++checkouts}`
       return connection
     } catch (error) {
@@ -23,7 +38,7 @@ export function redirectPool(pool: TarnPool, attachment: Attachment, toKnexError
     }
   }
 
-  Object.assign(pool, {
+  const methods = {
     acquire: () => ({ promise: acquire() }),
     release: (connection: KnexConnection) =>
       attachment.release(connection, Boolean(connection.__knex__disposed)) || releaseOwn(connection),
@@ -34,7 +49,8 @@ export function redirectPool(pool: TarnPool, attachment: Attachment, toKnexError
     numUsed: () => attachment.counts.used,
     numFree: () => attachment.counts.idle,
     numPendingAcquires: () => attachment.counts.waiting,
-  })
+  }
+  Object.assign(pool, methods)
 }
 
 /**

@@ -5,6 +5,7 @@ import { FairQueue, type Leave } from '../../../core/fairness/fair-queue.js'
 import type { Timer } from '../../../core/support/clock.js'
 import { type Callback, callBack } from '../../sql/callback.js'
 import { inThisContext } from '../../sql/callers-context.js'
+import { runsAnywhere } from '../../sql/client-states/unconnected.js'
 import type { PoolParts } from '../../sql/dialect.js'
 import { optionsFor } from '../../sql/with-options/options-call.js'
 import { type Loan, lendClient } from '../connections/lent-client.js'
@@ -17,6 +18,7 @@ import { mayLeaveRegion } from '../send/waits-for-catalog.js'
 import { Checkout } from './checkout.js'
 import type { CheckoutOptions } from './checkout-options.js'
 import { lentCheckouts } from './client-checkouts.js'
+import { DeferredClient } from './deferred-client.js'
 import { emitPoolError } from './pool-errors.js'
 import { RoutedClient } from './routed-client.js'
 
@@ -70,6 +72,25 @@ export class PoolRequests {
       leave?.()
       throw error
     }
+  }
+
+  /** `undefined` whenever {@link checkOut} could wait for its turn or is likely to fail, or the application watches it. */
+  deferClient(): DeferredClient | undefined {
+    if (this.#pool.ending || this.#mustCheckOut || this.#keepsOrder || this.hasOneWriter) return undefined
+
+    const { statements } = this.#options
+    const scope = this.#options.scope()
+    const isReady = statements.executor.cluster.primary?.usable === true && statements.readyFor(scope) === undefined
+    return isReady ? new DeferredClient(this, scope === 'primary') : undefined
+  }
+
+  /** Runs a read for which a client would make no difference. `undefined` for any other statement. */
+  readWithoutClient(input: QueryInput): Promise<pg.QueryResult> | undefined {
+    const { statements, scope } = this.#options
+    const classified = statements.classify(statementText(input))
+    // Without a session, a client runs the application's code unguarded, on the connection that it keeps.
+    const isSame = runsAnywhere(classified) && (statements.isPlainRead(classified) || scope() !== 'primary')
+    return isSame ? this.#run(input, undefined) : undefined
   }
 
   /** See {@link RoutedPoolOptions.announce}. `input` is not checked yet. */

@@ -9,6 +9,7 @@ import { clientsOf } from '../driver/client-fields.js'
 import type { QueryInput } from '../driver/driver.js'
 import { isSubmittable, type Submittable } from '../driver/submittable.js'
 import { controlClientClass } from './control-client.js'
+import { DEFER_CLIENT, type DeferredClient, type DeferringPool } from './deferred-client.js'
 import { emitPoolError } from './pool-errors.js'
 import { PoolRequests, type Release, type RoutedPoolOptions } from './pool-requests.js'
 import { RoutedClient } from './routed-client.js'
@@ -82,7 +83,7 @@ export function createRoutedPool(options: RoutedPoolOptions): RoutedPool {
   // Libraries test clients with `instanceof Client` (Drizzle does).
   Object.setPrototypeOf(RoutedClient.prototype, driver.Client.prototype)
 
-  class TidemarkPool extends driver.Pool {
+  class TidemarkPool extends driver.Pool implements DeferringPool {
     readonly #requests = new PoolRequests(options, this)
 
     // The driver declares one overload for each way to call. This method implements all of them.
@@ -111,6 +112,10 @@ export function createRoutedPool(options: RoutedPoolOptions): RoutedPool {
         return (super.query as (...args: unknown[]) => never)(input, values, callback)
       }
       return this.#requests.query(input as QueryInput | Submittable, values, callback) as never
+    }
+
+    [DEFER_CLIENT](): DeferredClient | undefined {
+      return this.#requests.deferClient()
     }
 
     override end(): Promise<void>

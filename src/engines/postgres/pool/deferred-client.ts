@@ -1,0 +1,85 @@
+/**
+ * Stands in for a checked-out client when an adapter expects its ORM to send one read and then release. It has only `query`
+ * and `release` of the driver's methods.
+ *
+ * If the first statement is a read without connection state, it takes the path of `pool.query()`, which is much cheaper than
+ * a client. Nothing depends on the adapter being right: any other statement checks out a real client, which then gets all
+ * later ones. So a `SET` that somebody sends first still applies to the read behind it.
+ */
+import type pg from 'pg'
+import { markConnectError } from '../../../core/execution/connect-errors.js'
+import { type Callback, callBack } from '../../sql/callback.js'
+import type { QueryInput } from '../driver/driver.js'
+
+/** The pool's method that returns a {@link DeferredClient}, or `undefined` if the caller must use `connect()`. */
+export const DEFER_CLIENT = Symbol('defer a client')
+
+export interface DeferringPool {
+  [DEFER_CLIENT](): DeferredClient | undefined
+}
+
+interface Requests {
+  checkOut(): Promise<unknown>
+  announce(input: unknown): void
+  readWithoutClient(input: QueryInput): Promise<pg.QueryResult> | undefined
+}
+
+export class DeferredClient {
+  /** The real client, if one has been checked out. */
+  client: pg.PoolClient | undefined
+  /** The message of the error that `connect()` may have rejected with. An ORM adds the SQL text to a statement's error. */
+  connectMessage: string | undefined
+  readonly #requests: Requests
+  readonly #wouldConnect: boolean
+  #checkingOut: Promise<pg.PoolClient> | undefined
+  #isUsed = false
+
+  /** `wouldConnect`: whether `connect()` would have taken a connection at once. */
+  constructor(requests: Requests, wouldConnect: boolean) {
+    this.#requests = requests
+    this.#wouldConnect = wouldConnect
+  }
+
+  query(input: QueryInput, ...others: unknown[]): Promise<pg.QueryResult> | undefined {
+    const callback = typeof others.at(-1) === 'function' ? (others.pop() as Callback<pg.QueryResult>) : undefined
+    const isExpected = !this.#isUsed && others.length === 0
+    this.#isUsed = true
+
+    const result = (isExpected && this.#requests.readWithoutClient(input)) || this.#queryClient(input, others[0] as unknown[])
+    if (callback === undefined) return result
+
+    callBack(result, (error, answer) => {
+      if (error && this.#wouldConnect) this.connectMessage = error.message
+      callback(error, answer)
+    })
+    return undefined
+  }
+
+  /** From now on, a real client gets every statement. */
+  checkOut(): Promise<pg.PoolClient> {
+    this.#isUsed = true
+    this.#checkingOut ??= this.#connect()
+    return this.#checkingOut
+  }
+
+  release(discard: boolean): void {
+    if (this.client !== undefined) this.client.release(discard)
+    else this.#checkingOut?.then(client => client.release(discard)).catch(() => {})
+  }
+
+  async #connect(): Promise<pg.PoolClient> {
+    try {
+      this.client = (await this.#requests.checkOut()) as pg.PoolClient
+      return this.client
+    } catch (error) {
+      markConnectError(error)
+      throw error
+    }
+  }
+
+  async #queryClient(input: QueryInput, values: unknown[] | undefined): Promise<pg.QueryResult> {
+    this.#requests.announce(input)
+    const client = await this.checkOut()
+    return await client.query(input as string, values)
+  }
+}

@@ -1,0 +1,175 @@
+/** On PostgreSQL, Knex's single reads skip the checked-out client. Nobody may notice, except by the cost. */
+import { execFile } from 'node:child_process'
+import { createRequire } from 'node:module'
+import { join } from 'node:path'
+import { promisify } from 'node:util'
+import type { Knex } from 'knex'
+import type pg from 'pg'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { DEFER_CLIENT, type DeferringPool } from '../../src/engines/postgres/pool/deferred-client.js'
+import { PoolRequests } from '../../src/engines/postgres/pool/pool-requests.js'
+import { attach } from '../../src/orm/knex/index.js'
+import { PATIENCE_MS } from '../support/patience.js'
+import { expectOnReplica, inSession, useServers } from './servers.js'
+
+const require = createRequire(import.meta.url)
+const TENANT = "SELECT current_setting('app.tenant', true) AS tenant"
+
+const servers = useServers('postgres', () => [
+  'CREATE ROLE member',
+  "CREATE TABLE orders AS SELECT unnest(ARRAY['a', 'b']) AS tenant",
+  'GRANT SELECT ON orders TO member',
+  'ALTER TABLE orders ENABLE ROW LEVEL SECURITY',
+  "CREATE POLICY own ON orders USING (tenant = current_setting('app.tenant'))",
+])
+
+type Method = (this: unknown, ...args: unknown[]) => unknown
+
+function patch(owner: object, name: string, wrap: (original: Method) => Method): void {
+  const original = Reflect.get(owner, name)
+  const wasOwn = Object.hasOwn(owner, name)
+  Reflect.set(owner, name, wrap(original))
+  onTestFinished(() => void (wasOwn ? Reflect.set(owner, name, original) : Reflect.deleteProperty(owner, name)))
+}
+
+async function checkoutsIn(work: () => PromiseLike<unknown>): Promise<number> {
+  const checkOut = vi.spyOn(PoolRequests.prototype, 'checkOut')
+  try {
+    await work()
+    return checkOut.mock.calls.length
+  } finally {
+    checkOut.mockRestore()
+  }
+}
+
+describe.each(['knex2', 'knex'])('%s', name => {
+  const knex = require(name)
+
+  function create(connection: object = {}): Knex {
+    const orm: Knex = knex({ client: 'pg', connection: { ...servers.login(), ...connection }, log: { warn() {} } })
+    onTestFinished(() => orm.destroy())
+    return orm
+  }
+
+  async function attached(orm = create()) {
+    const db = await attach(orm, servers.options())
+    await expectOnReplica(db, () => orm('here'))
+    return { orm, db }
+  }
+
+  test('a single read needs no checked-out client, with or without a session', async () => {
+    const { orm, db } = await attached()
+
+    await expect.poll(() => checkoutsIn(() => inSession(db, () => orm('here').first()))).toBe(0)
+    await expect.poll(() => checkoutsIn(() => orm.raw('SELECT * FROM here'))).toBe(0)
+    expect(await orm('here')).toEqual([{ node: 'primary' }])
+  })
+
+  test('writes, connection state, timeouts and streams get a client', async () => {
+    const { orm } = await attached()
+    const withLateTimeout = orm('here').on('start', (builder: Knex.QueryBuilder) => void builder.timeout(PATIENCE_MS))
+
+    expect(await checkoutsIn(() => orm.raw('WITH gone AS (DELETE FROM notes) SELECT 1'))).toBe(1)
+    expect(await checkoutsIn(() => orm.raw('SELECT pg_advisory_lock(1)'))).toBe(1)
+    expect(await checkoutsIn(() => orm('here').timeout(PATIENCE_MS))).toBe(1)
+    expect(await checkoutsIn(() => withLateTimeout)).toBe(1)
+    expect(await checkoutsIn(() => orm('here').stream().toArray())).toBe(1)
+    expect(orm.client.pool.numUsed()).toBe(0)
+  })
+
+  test.for([
+    ['instance', 'before'],
+    ['instance', 'after'],
+    ['prototype', 'before'],
+    ['prototype', 'after'],
+  ])("a tenant from the %s's acquireConnection, patched %s attach(), sees only its rows", async ([owner, when]) => {
+    const orm = create()
+    let tenant: string | undefined
+    const withTenant = (acquire: Method) =>
+      async function (this: unknown) {
+        const client = (await acquire.call(this)) as pg.Client
+        if (tenant) await client.query(`SET ROLE member; SET app.tenant = ${client.escapeLiteral(tenant)}`)
+        return client
+      }
+    const install = () => patch(owner === 'instance' ? orm.client : knex.Client.prototype, 'acquireConnection', withTenant)
+
+    if (when === 'before') install()
+    const { db } = await attached(orm)
+    if (when === 'after') install()
+
+    for (tenant of ['a', 'b']) {
+      expect(await inSession(db, () => orm('orders'))).toEqual([{ tenant }])
+      expect(await orm('orders')).toEqual([{ tenant }])
+    }
+  })
+
+  test.for([
+    'client.releaseConnection',
+    'client.query',
+    'client._query',
+    'pool.acquire',
+    'runner.ensureConnection',
+    'db.connect',
+  ])('a patch of %s gets a client', async path => {
+    const { orm, db } = await attached()
+    const runner = require(`${name}/lib/execution/runner`).prototype
+    const owners = { client: orm.client, pool: orm.client.pool, runner, db: db.pool }
+    const [owner, method] = path.split('.') as [keyof typeof owners, string]
+    patch(owners[owner], method, original => new Proxy(original, {}))
+
+    expect(await checkoutsIn(() => orm('here'))).toBe(1)
+  })
+
+  test('a read counts as a used connection, and destroy() waits for it', async () => {
+    const { orm, db } = await attached()
+
+    const reading = inSession(db, () => orm('here').then())
+    expect(orm.client.pool.numUsed()).toBe(1)
+    await orm.destroy()
+
+    expect(await reading).toHaveLength(1)
+  })
+
+  test("without a session, a failed login keeps the driver's message", async () => {
+    let { password } = servers.login()
+    const { orm } = await attached(create({ password: () => password }))
+    password = 'rotated'
+
+    const reads = await Promise.allSettled(Array.from({ length: 8 }, () => orm('here')))
+
+    expect(reads.find(read => read.status === 'rejected')?.reason.message).toMatch(/^password authentication failed/)
+  })
+
+  if (name !== 'knex') return
+
+  test('a setting applies to the next read even if the adapter has missed its sender', async () => {
+    const { db } = await attached()
+    const client = (db.pool as unknown as DeferringPool)[DEFER_CLIENT]()!
+
+    const [, read] = await Promise.all([client.query("SET app.tenant = 'a'"), client.query(TENANT)])
+    client.release(false)
+
+    expect(read?.rows).toEqual([{ tenant: 'a' }])
+  })
+
+  test('the options of withOptions() reach a single read', async () => {
+    const { orm, db } = await attached()
+
+    const rows = await inSession(db, () => db.withOptions({ guarantee: 'latest' }, () => orm('here')))
+
+    expect(rows).toEqual([{ node: 'primary' }])
+  })
+})
+
+test('with query_timeout, rows and values die in the young generation', async () => {
+  const valueKb = 100
+  const given = { connection: servers.login(), options: servers.options({ pool: { query_timeout: PATIENCE_MS } }), valueKb }
+  const flags = ['--expose-gc', '--min-semi-space-size=64', '--max-semi-space-size=64', '--no-flush-bytecode']
+  const program = join(import.meta.dirname, 'promoted-bytes.mjs')
+
+  const { stdout } = await promisify(execFile)(process.execPath, [...flags, program, JSON.stringify(given)])
+
+  const { control, ...promotedKb } = JSON.parse(stdout)
+  expect(control).toBeGreaterThan(valueKb / 2)
+  for (const [path, kb] of Object.entries(promotedKb)) expect.soft(kb, path).toBeLessThan(valueKb / 2)
+})
