@@ -245,6 +245,8 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
       commitWait('commit wait a transaction that has read on the primary does not go back in time'),
     ],
     ['lock-does-not-pin', 'if (this.#pins) transaction.leave()', '', pinned('with a table lock')],
+  ]),
+  ...mutantsOf('src/engines/sql/consequences.ts', [
     ['writing-select-not-held', 'pins && mayTouchRows', "kind === 'write'", held('a function in a SELECT')],
   ]),
   ...mutantsOf('src/proxy/client/commit-gate.ts', [
