@@ -1,4 +1,4 @@
-/** The type check runs this with `exactOptionalPropertyTypes`, which `tsc --init` also sets. */
+/** `package/consumer/environment-variables.ts` shows that the types accept such a variable. */
 import { expect, test } from 'vitest'
 import { tidemark as mysql } from '../src/engines/mysql/index.js'
 import { tidemark as postgres } from '../src/engines/postgres/index.js'
@@ -12,6 +12,6 @@ test.each([
   ['a region', () => postgres({ region: 'eu', regions: { eu: { primary } }, secret: SECRET })],
   ['MySQL', () => mysql({ primary, secret: SECRET })],
   ['the proxy', () => startProxy({ primary })],
-])('the primary of %s may come from the environment, and is refused if it is not set', async (_, open) => {
+])('the primary of %s is refused if its environment variable is not set', async (_, open) => {
   await expect(open()).rejects.toThrow(/primary/)
 })

@@ -75,6 +75,7 @@ try {
     ...installed('redis6', 'ioredis6'),
   ])
   await checkTypes(newest, 'everything.ts')
+  await checkTypes(newest, 'environment-variables.ts', { nodenext: 'nodenext' }, ['--exactOptionalPropertyTypes'])
   await check('every framework serves the author’s own write', () => node(newest, 'smoke.mjs'))
 
   const oldest = await createProject('all peers, oldest', [
@@ -251,12 +252,12 @@ async function followDockerfile() {
 }
 
 /** With the types of all libraries checked, so that nothing is `any` unnoticed; what is wrong in others' is not our business. */
-async function checkTypes(path, file, resolutions = { nodenext: 'nodenext', bundler: 'preserve' }) {
+async function checkTypes(path, file, resolutions = { nodenext: 'nodenext', bundler: 'preserve' }, flags = []) {
   const tsc = join(path, 'node_modules/typescript/bin/tsc')
   for (const [moduleResolution, module] of Object.entries(resolutions)) {
     const options = ['--moduleResolution', moduleResolution, '--module', module, '--target', 'es2023', '--types', 'node']
     // Part of what `tsc --init` sets, and the default everywhere but for CommonJS.
-    options.push('--esModuleInterop')
+    options.push('--esModuleInterop', ...flags)
     await check(`${file} compiles, module resolution ${moduleResolution}`, async () => {
       try {
         await node(path, tsc, '--noEmit', '--strict', '--skipLibCheck', 'false', ...options, file)

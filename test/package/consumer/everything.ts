@@ -27,6 +27,7 @@ fastify().register(fastifyPlugin.readYourWrites(db, { user: request => request.h
 new Hono().use(honoMiddleware.readYourWrites(db, { user: c => c.req.header('x-user') }))
 new Koa().use(koaMiddleware.readYourWrites(db, { user: ctx => ctx.get('x-user') }))
 nodeListener.readYourWrites(db)((req, res) => res.end(nodeListener.sessionOf(db, req).token()))
+export const withLoggers = [tidemark({ logger: console }), tidemark({ logger: fastify().log })]
 export const exchange = tokenExchange(db)(new Headers())
 
 export const stores = [
