@@ -15,6 +15,8 @@ const READ = 'SELECT tide()'
 const FINGERPRINTS = "SELECT FROM pg_stat_statements WHERE query LIKE '%hashtext(version)%'"
 /** On a loaded machine a replica may be too slow, and is then not asked for several seconds. */
 const PATIENTLY = { timeout: 4 * PATIENCE_MS, interval: 100 }
+/** After a statement timeout it is not asked for minutes, so only a new reader would ask it. */
+const WRITES_PER_READER = 100
 
 let cluster: Cluster
 
@@ -61,9 +63,11 @@ test.each(Object.entries(READERS))(
     await cluster.query('primary', 'ALTER FUNCTION tide VOLATILE')
     await cluster.caughtUp()
     await cluster.query('replica-1', 'SELECT pg_stat_statements_reset()')
-    const read = await open()
+    let read = await open()
+    let writes = 0
 
     const fingerprintsAfterWrite = async () => {
+      if (++writes % WRITES_PER_READER === 0) read = await open()
       await read()
       await cluster.query('primary', 'INSERT INTO visits DEFAULT VALUES')
       return cluster.query('replica-1', FINGERPRINTS)

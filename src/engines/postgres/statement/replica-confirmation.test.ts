@@ -27,6 +27,7 @@ class Server implements CatalogSource {
   /** Overrides parts of the server's position. */
   reports: Partial<Observation> = {}
   responds = (): Promise<void> => Promise.resolve()
+  computes = (): Promise<void> => Promise.resolve()
 
   constructor(node: Node) {
     this.node = node
@@ -36,6 +37,7 @@ class Server implements CatalogSource {
     if (text === SNAPSHOT_QUERY) return [{ snapshot: String(this.applied) } as R]
     if (!text.includes('hashtext')) return []
     this.fingerprints++
+    await this.computes()
     return [{ sum: this.sum, objects: this.objects } as R]
   }
 
@@ -148,6 +150,17 @@ test('a replica that has caught up confirms again', async () => {
   replica.applied = primary.applied
   await keepWriting(25)
   expect(replica.fingerprints).toBeGreaterThan(1)
+})
+
+test.each([50, 400])('after a statement timeout that arrives in %i ms, the primary checks for five minutes', async afterMs => {
+  const { clock, replica, keepWriting } = await watching()
+  const timeout = Object.assign(new Error('canceling statement due to statement timeout'), { code: '57014' })
+  replica.computes = () => new Promise((_, reject) => clock.setTimer(() => reject(timeout), afterMs))
+
+  await keepWriting(300_000 / POLL_MS)
+  expect(replica.fingerprints).toBe(1)
+  await keepWriting(10)
+  expect(replica.fingerprints).toBe(2)
 })
 
 test('a check that reads may wait for asks no replica: after DDL, and after an idle time', async () => {

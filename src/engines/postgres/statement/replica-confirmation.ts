@@ -16,6 +16,7 @@
 import type { Observation } from '../../../core/position/timeline.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { settleWithin } from '../../../core/support/settle-within.js'
+import { codeOf } from './error-code.js'
 import { CONFIRMATION_SETTINGS, type FingerprintRow } from './fingerprint-query.js'
 import type { CatalogSource, Fingerprint, MonitorSession } from './knowledge.js'
 
@@ -25,6 +26,9 @@ const MAX_WAIT_MS = 150
 const RETRY_MS = 30
 /** The pauses after consecutive attempts that confirmed nothing. The last one repeats. */
 const PAUSES_MS = [0, 0, 1_000, 2_000, 5_000, 10_000]
+/** Each statement timeout is an error in the replica's log, and a busy replica stays busy for a while. */
+const PAUSE_AFTER_TIMEOUT_MS = 300_000
+const QUERY_CANCELED = '57014'
 /** A fingerprint of more objects would delay the replica's polls, which reads and writes wait for. */
 const MAX_OBJECTS = 1_000
 
@@ -63,13 +67,17 @@ export class ReplicaConfirmation {
       return true
     }
     this.#choice++
-    this.#retryAt = this.#clock.now() + PAUSES_MS[Math.min(this.#misses++, PAUSES_MS.length - 1)]!
+    this.#pause(PAUSES_MS[Math.min(this.#misses++, PAUSES_MS.length - 1)]!)
     return false
   }
 
   /** Ends the attempt in flight, which then confirms nothing and sends no further query. */
   cancel(): void {
     this.#attempt?.abort()
+  }
+
+  #pause(pauseMs: number): void {
+    this.#retryAt = Math.max(this.#retryAt, this.#clock.now() + pauseMs)
   }
 
   /** Resolves to the replica's fingerprint, once the replica has the primary's present position. */
@@ -88,7 +96,11 @@ export class ReplicaConfirmation {
       // Only the incarnation that the monitor has seen is known to belong to the cluster.
       if (seen.incarnation !== replica.node.incarnation || !includes(seen, fence)) return []
       signal.throwIfAborted()
-      return session.query<FingerprintRow>({ settings: CONFIRMATION_SETTINGS, select })
+      return session.query<FingerprintRow>({ settings: CONFIRMATION_SETTINGS, select }).catch(error => {
+        // This error may arrive after the attempt has given up.
+        if (codeOf(error) === QUERY_CANCELED) this.#pause(PAUSE_AFTER_TIMEOUT_MS)
+        throw error
+      })
     }
     while (!signal.aborted) {
       const [row] = (await replica.onMonitor?.(queryIfCaughtUp)) ?? []
