@@ -33,6 +33,10 @@ let deferring: Tidemark
 beforeAll(async () => {
   cluster = await startTenants()
   await cluster.query('primary', 'create table log (n int); grant all on log to member')
+  await cluster.query(
+    'primary',
+    `create function page(c refcursor) returns refcursor stable language plpgsql as $$ begin open c for ${READ}; return c; end $$`,
+  )
   await cluster.caughtUp()
   const patient = { connectTimeoutMs: 20_000 }
   usual = await openWaiting(cluster, { ...patient, pool: { max: 1 } })
@@ -111,6 +115,15 @@ describe('SET TRANSACTION READ ONLY', () => {
     [WRITE, READ_ONLY_TRANSACTION],
   ])
 
+  scenario("keeps a function's cursor with a snapshot on the replica", [
+    ['begin'],
+    [REPEATABLE],
+    [READ_ONLY],
+    [READ, 'replica'],
+    ["select page('p')"],
+    ['fetch p', 'replica'],
+  ])
+
   scenario('uses the primary if the transaction is serializable', [
     ['begin isolation level serializable'],
     [READ_ONLY],
@@ -180,6 +193,14 @@ describe('deferBegin', () => {
       [`declare c cursor for ${READ}`],
       [WRITE],
       ['fetch c', 'primary'],
+    ])
+
+    scenario("opens a function's cursor on the primary", [
+      ['begin'],
+      [READ, 'replica'],
+      ["select page('p')"],
+      [WRITE],
+      ['fetch p', 'primary'],
     ])
 
     scenario('writes after a read that was forced to the replica', [

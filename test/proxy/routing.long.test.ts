@@ -23,6 +23,7 @@ const SCHEMA = `
   CREATE FUNCTION on_visit() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM become(NEW.who); RETURN NULL; END';
   CREATE TRIGGER visit AFTER INSERT ON visits FOR EACH ROW EXECUTE FUNCTION on_visit();
   CREATE FUNCTION largest() RETURNS int STABLE LANGUAGE sql AS 'SELECT max(n) FROM three';
+  CREATE FUNCTION page(c refcursor) RETURNS refcursor STABLE LANGUAGE plpgsql AS 'BEGIN OPEN c FOR TABLE three; RETURN c; END';
   CREATE VIEW clock AS SELECT now() AS at;
   CREATE ROLE app LOGIN PASSWORD 'app'; GRANT ALL ON ALL TABLES IN SCHEMA public TO app`
 const READ = 'select count(*) from three'
@@ -66,6 +67,8 @@ const CONVERSATIONS: Record<string, readonly [string, ...Turn[]]> = {
   'a ping': ['primary', ...simple(READ, 'SELECT 1')],
   'a built-in function': ['primary', ...simple(READ, 'select pg_sleep(0)')],
   'a function that reads a table': ['replica', ...simple('select largest()')],
+  "a function's cursor": ['primary', ...simple('begin', READ, "select page('p')", READ, 'fetch all from p')],
+  "a function's cursor that ends with its statement": ['replica', ...simple("select page('p')")],
   'an empty ping': ['primary', ...simple(READ), [[...extended(''), SYNC]]],
   'a ping in a transaction': ['replica', ...simple('begin', 'SELECT 1', READ)],
   'a named statement on both servers': [

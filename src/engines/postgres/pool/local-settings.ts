@@ -21,7 +21,8 @@ export function effectOf(sent: Statement): Effect {
   if (kind === 'session') return declaresCursor ? 'pins' : classified.state === 'none' ? 'repeatable' : 'needs-primary'
   if (classified.isPending) return 'needs-primary'
   // The rule judges a name by every schema. On this search path, a namesake that writes may be out of reach.
-  const isPlainOnPath = classified.standby && classified.path !== undefined && classified.state === 'none'
+  const isPlainOnPath =
+    !classified.onlyReads && classified.standby && classified.path !== undefined && classified.state === 'none'
   if (!isPlainOnPath && pinsTransaction(classified)) return classified.forced || hint === 'replica' ? 'pins' : 'needs-primary'
   if (sets.length === 0) return 'none'
   return namesOf(sent).every(name => typeof name === 'string') ? 'sets' : 'needs-primary'

@@ -77,6 +77,21 @@ test.each<[string, readonly string[] | 'any']>([
   expect((await useOf(text)).readsSettings).toEqual(names)
 })
 
+test.each([
+  ['begin open given for table plain; return given; end', true],
+  ['begin open $1 for table plain; return null; end', true],
+  ['declare c cursor for table plain; begin open c; return null; end', true],
+  ['declare c refcursor; begin open c for table plain; if false then close c; end if; return c; end', true],
+  ['declare c refcursor; r record; begin open c for table plain; fetch next from c into r; close c; return null; end', false],
+  ['declare c cursor for table plain; begin for r in c loop end loop; return null; end', false],
+  ['declare open int; begin open := case when true then open else open + 1 end; return null; end', false],
+])('whether "%s" leaves a cursor in its transaction: %s', async (body, leavesCursor) => {
+  const schema = `create function page(given refcursor) returns refcursor stable language plpgsql as $$ ${body} $$`
+  const { use, verdict } = await withSchema(schema, () => classify("select page('p')"))
+
+  expect([use.leaves !== 'nothing', use.dependsOnTransaction, verdict.allowed]).toEqual([leavesCursor, leavesCursor, true])
+})
+
 test('an extension in C reads its own settings, also if no session has loaded it', async () => {
   await client.query("create function alike(t text) returns bool language sql stable as $$ select t % 'pos' $$")
   const reader = new pg.Client(Object.assign(new URL(cluster.url('primary')), { username: 'reader', password: 'pw' }).href)

@@ -7,10 +7,10 @@ export interface SessionUse {
    */
   readonly readsSettings: readonly string[] | 'any'
   /**
-   * What may outlast the statement in its session. The values of sequences do not count, nor do locks and cursors
+   * What may outlast the statement in its session. The values of sequences do not count, nor do locks
    * that end with the transaction.
    *
-   * - `settings`: only settings. Code that makes a setting for its transaction counts, too.
+   * - `settings`: only settings. Code that makes a setting, or leaves a cursor open, for its transaction counts, too.
    * - `anything`: also session locks, temporary objects, prepared statements, channels, the seed of `random()`.
    *
    * `Statement.sets` tells the text's own local settings, and its calls of `set_config` with a constant name. Those
@@ -25,6 +25,8 @@ export const NO_USE: SessionUse = Object.freeze({ readsSettings: [], leaves: 'no
 export const ANY_USE: SessionUse = Object.freeze({ readsSettings: 'any', leaves: 'anything', dependsOnTransaction: true })
 export const USES_TIME: SessionUse = Object.freeze({ ...NO_USE, dependsOnTransaction: true })
 export const LEAVES_SETTINGS: SessionUse = Object.freeze({ ...USES_TIME, leaves: 'settings' })
+/** A function's open cursor ties its transaction to one server, as a function's local setting does. */
+export const LEAVES_CURSOR = LEAVES_SETTINGS
 export const LEAVES_ANYTHING: SessionUse = Object.freeze({ ...NO_USE, leaves: 'anything' })
 
 /** `name` is `undefined` if it is computed. */

@@ -3,11 +3,13 @@
  * A word that is found by accident makes the answer worse, never better.
  */
 import { STATEFUL } from './builtins.js'
+import { leavesCursor } from './leaves-cursor.js'
 import {
   ANY_USE,
   changing,
   joined,
   LEAVES_ANYTHING,
+  LEAVES_CURSOR,
   NO_USE,
   OF_TRANSACTION,
   reading,
@@ -33,6 +35,7 @@ const NOT_FOLLOWED =
   /^(create|alter|drop|import|call|do|copy|truncate|refresh|reindex|cluster|discard|prepare|deallocate|listen|unlisten|load)$/
 /** Behind a word at the start of a statement, these show that it is a variable, a column, or MERGE's DO NOTHING. */
 const NO_COMMAND = /^(:=|=|\.|nothing)$/
+const AFTER_COLUMN = /^(when|else|end|and|or|is|not|in|between)$/
 /** Operators that SQL spells as words. */
 const SPELLED = new Map([
   ['like', ['~~', '!~~']],
@@ -47,7 +50,7 @@ export function sourceUse(tokens: readonly string[]): SourceUse {
   // A quoted name keeps its quotes, so it is never taken for a key word.
   const words = tokens.map(token => token.toLowerCase())
   const keys = new Set<string>()
-  let use = NO_USE
+  let use = leavesCursor(words, openedCursors(words)) ? LEAVES_CURSOR : NO_USE
   tokens.forEach((token, at) => {
     const [before, word = '', next] = [words[at - 1], words[at], words[at + 1]]
     const name = nameOf(token)
@@ -60,6 +63,13 @@ export function sourceUse(tokens: readonly string[]): SourceUse {
     if (writes) for (const table of tableAt(tokens, at + 1)) keys.add(`write ${table}`)
   })
   return { use, keys }
+}
+
+/** The variables of the OPEN statements. After the THEN or ELSE of a CASE expression, `open` may be a column. */
+function openedCursors(words: readonly string[]): Set<string> {
+  const isOpen = (at: number) => words[at] === 'open' && BEFORE_STATEMENT.test(words[at - 1] ?? '')
+  const isVariable = (word: string) => /^["$_\p{L}]/u.test(word) && !AFTER_COLUMN.test(word)
+  return new Set(words.filter((word, at) => isOpen(at - 1) && isVariable(word)))
 }
 
 function useOfConstant(token: string): SessionUse {
