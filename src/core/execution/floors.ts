@@ -30,9 +30,10 @@ export function withFloor(fence: Fence, session: Session, cluster: Cluster, scop
   const isProven = opensOnReplica(known, cluster)
   if (cluster.writable) return isProven ? { ...fence, floor: 'blocks' } : unproven
 
+  const dropped = { floor: 'dropped', withFloor: fence } as const
   const mayGuess = !isProven && causal.expired !== undefined && !history.uncertain
-  if (mayGuess && allReplicasSeemToHave(neededBy(history, guarantee, scopes), cluster)) return { kind: 'none', floor: 'dropped' }
-  return known.kind === 'at' || known.kind === 'none' ? { ...known, floor: 'dropped' } : fence
+  if (mayGuess && allReplicasSeemToHave(neededBy(history, guarantee, scopes), cluster)) return { kind: 'none', ...dropped }
+  return known.kind === 'at' || known.kind === 'none' ? { ...known, ...dropped } : fence
 }
 
 /**

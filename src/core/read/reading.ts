@@ -347,6 +347,9 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
 
   #reportOutcome({ walk, stop, pass }: Attempt<L>): Outcome {
     const { session, options } = this.#read
+    // The connection decides, because a replica may have been promoted after it took the read's snapshot.
+    const isFromPrimary = pass?.lease.writes !== undefined && !pass.node.balanced
+    if (isFromPrimary) walk.restoreFloor()
     const outcome = this.#parts.context.router.served(walk, stop.rung, pass?.node)
 
     this.#read.outcome = outcome

@@ -29,7 +29,7 @@ import type { ScopeId } from '../token/scope.js'
  * them, and its outcome says so.
  *
  * `floor`: only a precaution of Tidemark keeps the read from a replica (`execution/floors.ts`). If it `blocks`, the primary
- * serves even if the ladder omits it. Without a primary the floor is `dropped`, and the outcome says `eventual`.
+ * serves even if the ladder omits it. Without a primary the floor is `dropped`, and a replica's outcome says `eventual`.
  * With `expired`, the replicas also lack a known write of a user who has paused. The primary then serves if the ladder has no
  * rung for it. An existing rung keeps its limits.
  *
@@ -41,6 +41,8 @@ import type { ScopeId } from '../token/scope.js'
 export type Fence = FenceKind & {
   readonly lacksAbroad?: true
   readonly floor?: 'blocks' | 'expired' | 'dropped'
+  /** @internal If the floor is `dropped`: the fence that includes it. */
+  readonly withFloor?: Fence
   readonly isLatest?: true
   /** @internal The kind is `primary` for a missing token, and not for an in-doubt commit: see `quorum.ts`. */
   readonly lacksOnlyToken?: true

@@ -128,12 +128,21 @@ export class Walk {
     this.#deadlines[kind].set(rung, deadline)
     return deadline
   }
-  /** The only way to change a read's fence. An earlier raise ends with the old fence. */
+  /** The only way to change the fence of a read that is not served yet. An earlier raise ends with the old fence. */
   restartWith(change: FenceChange): void {
     this.request = { ...this.request, raise: undefined, ...change }
     this.awaitedTimeline = undefined
     this.restartAt(0)
   }
+  /**
+   * @internal Call it when a primary has served the read, although there seemed to be none: its poll was only late, or it has
+   * come since. A primary has the floor unless a failover has lost it, so the outcome is judged as if it had never been dropped.
+   */
+  restoreFloor(): void {
+    const { withFloor } = this.request.fence
+    if (withFloor !== undefined) this.request = { ...this.request, fence: withFloor }
+  }
+
   /** Puts the read back on an earlier rung. */
   restartAt(index: number): void {
     this.index = index
