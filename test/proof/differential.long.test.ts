@@ -36,10 +36,23 @@ test('sessions through the proxy equal direct ones', { timeout: 600_000 }, async
 test('clients of the library equal direct connections', { timeout: 600_000 }, async () => {
   const seen = new Tally()
   const options = { deferBegin: true, waitForCatalog: true }
-  for (const seed of [1, 2, 3]) expect(await playClients(bareRig(stage), { ...drawClients(seed), options }, seen)).toBeUndefined()
+  for (const seed of [1, 2, 3]) {
+    // The seed does not determine where a cancel request finds its statement.
+    const steps = drawClients(seed).steps.filter(({ kind }) => kind !== 'cancel')
+    expect(await playClients(bareRig(stage), { options, steps }, seen)).toBeUndefined()
+  }
   for (const mark of ['a set-up', 'a plain BEGIN']) expect(seen.counts).toHaveProperty([`reads on the replica after ${mark}`])
   const steps = [{ kind: 'send', text: 'select inet_server_port()' }] as const
   expect(await playClients(bareRig(stage), { options, steps }, seen)).toMatchObject({ kind: 'accepted' })
+})
+
+test('a transaction with a cancelled statement ends as on a direct connection', async () => {
+  const send = (text: string) => ({ kind: 'send', text }) as const
+  const cancel = { kind: 'cancel', text: 'insert into unknown values (1)' } as const
+  const steps = [send('begin'), send('table items'), cancel, send("insert into stamps values (1, 'ann')"), send('commit')]
+  const options = { deferBegin: true, waitForCatalog: true }
+
+  expect(await playClients(bareRig(stage), { options, steps }, new Tally())).toBeUndefined()
 })
 
 test('a difference is found, shrunk and printed', async () => {

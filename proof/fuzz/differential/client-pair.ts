@@ -1,15 +1,21 @@
 /** The application of `play-clients.ts`: it sends each statement through Tidemark's pool, and through a plain pool to the oracle. */
 import { createHash } from 'node:crypto'
 import { createRequire } from 'node:module'
+import { setTimeout as sleep } from 'node:timers/promises'
 import pg from 'pg'
 import { type Tidemark, type TidemarkConfig, tidemark } from '../../../src/engines/postgres/index.js'
+import { RoutedClient } from '../../../src/engines/postgres/pool/routed-client.js'
 import { PATIENCE_MS } from './connection.js'
-import type { ClientStatement, QueueStep } from './draw-clients.js'
+import type { CancelStep, ClientStatement, QueueStep } from './draw-clients.js'
 
 const Cursor = createRequire(import.meta.url)('pg-cursor')
 const AS_TEXT = { getTypeParser: () => (text: string) => text } as unknown as pg.CustomTypesConfig
 const MOST_ROWS = 1_000
 const FULL_FOR_MS = 20
+/** A server ignores a cancel request that arrives before the statement. */
+const CANCEL_AGAIN_MS = 200
+const AS_CANCELLED = { text: 'do $$ begin raise query_canceled; end $$' }
+const SERVER_ERROR = /^error [\dA-Z]{5}$/
 const TIMED_OUT = 'error Error: timeout exceeded when trying to connect'
 
 export interface Answers {
@@ -42,6 +48,14 @@ export class ClientPair {
   /** Sends on a checked-out client of each pool. */
   send(statement: ClientStatement): Promise<Answers> {
     return this.#onBoth(side => side.send(statement))
+  }
+
+  /** The statement's own error may win the race, so the code is not compared. The client's later answers must be equal. */
+  cancel(step: CancelStep): Promise<Answers> {
+    return this.#onBoth(async (side, { plain }) => {
+      const answer = await (side === plain ? side.send(AS_CANCELLED) : side.sendAndCancel(step))
+      return answer.replace(SERVER_ERROR, 'an error of the server')
+    })
   }
 
   /** Gives all statements to `pool.query` at once. */
@@ -99,6 +113,22 @@ class Side {
 
     const answer = statement.form === 'cursor' ? readByCursor(client, statement) : this.#run(client, statement)
     return answer.then(rows => `${rows} ${client.getTransactionStatus()}`, describeError)
+  }
+
+  /** Cancels as a virtual PID does. `pg_cancel_backend()` would need a second connection, which a pool of one lacks. */
+  async sendAndCancel(step: CancelStep): Promise<string> {
+    this.#client ??= await this.pool.connect()
+    const checkout = RoutedClient.checkoutOf(this.#client)!
+    // After a cursor, the client may still be busy with that.
+    await checkout.settled
+    const running = this.send(step)
+
+    let answer = step.afterMs === undefined ? undefined : await Promise.race([running, sleep(step.afterMs, undefined)])
+    while (answer === undefined) {
+      await checkout.cancel(false)
+      answer = await Promise.race([running, sleep(CANCEL_AGAIN_MS, undefined)])
+    }
+    return answer
   }
 
   async query(statements: readonly ClientStatement[]): Promise<string> {

@@ -33,7 +33,14 @@ export interface QueueStep {
   readonly pool: 'free' | 'full' | 'timeout'
 }
 
+/** The checked-out client sends a statement that cannot succeed, and cancels it: at once, or `afterMs` later. */
+export interface CancelStep extends ClientStatement {
+  readonly kind: 'cancel'
+  readonly afterMs?: number | undefined
+}
+
 export type ClientStep =
+  | CancelStep
   | QueueStep
   | ({ readonly kind: 'send' } & Marked)
   | { readonly kind: 'query'; readonly statements: readonly ClientStatement[] }
@@ -87,7 +94,7 @@ const STATELESS = /^set (datestyle|time zone)|^insert into (stamps|calls)|travel
 /** A prepared statement keeps the meaning that its literals had on the connection's first use. */
 const PREPARABLE = /^(select|insert|update) [^';]*$/
 
-/** Without an environment, the size of the pool, the dry run and queued statements are drawn, too. */
+/** Without an environment, the size of the pool, the dry run, queued statements and cancellations are drawn, too. */
 export function drawClients(seed: number, environment?: Environment): LibraryScenario {
   const random = new Random(seed)
   const options = {
@@ -100,8 +107,23 @@ export function drawClients(seed: number, environment?: Environment): LibrarySce
 
   const draw = { random, keepsState: environment?.pooler !== 'transaction', hasCursors: !breaksCursors(environment ?? BARE) }
   const steps = Array.from({ length: CLIENTS }, () => [...drawClient(draw), ...drawPoolQueries(draw)]).flat()
-  const queues = environment === undefined ? Array.from({ length: QUEUES }, () => drawQueue(draw)) : []
-  return { options, steps: [...steps, ...queues] }
+  if (environment !== undefined) return { options, steps }
+
+  const queues = Array.from({ length: QUEUES }, () => drawQueue(draw))
+  const withCancels = steps.flatMap(step => (step.kind === 'send' && random.chance(0.05) ? [step, drawCancel(random)] : [step]))
+  return { options, steps: [...withCancels, ...queues] }
+}
+
+/** A new name makes the statement wait for the catalog. The others are cancelled during a move, or on either server. */
+function drawCancel(random: Random): CancelStep {
+  const text = random.pick([
+    `insert into unknown_${random.whole(0, 1_000_000)} values (1)`,
+    "insert into public.stamps select 1, 'ann' from pg_sleep(600)",
+    'select pg_sleep(600) from public.one',
+    'select count(*) from public.one, generate_series(1, 9999) a, generate_series(1, 9999) b, generate_series(1, 9999) c',
+  ])
+  const afterMs = random.chance(0.5) ? undefined : random.whole(0, 10)
+  return { kind: 'cancel', text, afterMs, form: random.pick(['text', 'object', 'cursor'] as const) }
 }
 
 function drawQueue(draw: Draw): QueueStep {

@@ -10,7 +10,7 @@ import { shrink } from '../../sim/shrink.js'
 import { type Finding, Tally } from '../target.js'
 import { type Answers, ClientPair } from './client-pair.js'
 import { PATIENCE_MS } from './connection.js'
-import type { ClientStep, LibraryScenario } from './draw-clients.js'
+import type { CancelStep, ClientStep, LibraryScenario } from './draw-clients.js'
 import { LIMITS } from './limits.js'
 import { asApp, type Stage } from './stage.js'
 
@@ -111,6 +111,7 @@ class Player {
   /** Resolves to the answers that must be equal, if the step has any. */
   async play(step: ClientStep): Promise<Answers | undefined> {
     if (step.kind === 'send') return this.#send(step)
+    if (step.kind === 'cancel') return this.#cancel(step)
     if (step.kind === 'replay') {
       await this.#rig.stage.operate(step)
       return undefined
@@ -134,16 +135,28 @@ class Player {
     this.#seen.count('statements')
     if (answers.isFromReplica) for (const mark of marks) this.#seen.count(`reads on the replica after ${mark}`)
 
-    if (marks.has('READ ONLY') && answers.library === 'error TIDEMARK_NEEDS_PRIMARY') {
-      this.#seen.count(LIMITS.pinnedReadOnly)
-      await this.#release()
-      return undefined
-    }
+    if (await this.#leavesAtLimit(answers)) return undefined
 
     if (step.mark === 'READ ONLY') marks.delete('a plain BEGIN')
     if (step.mark !== undefined) marks.add(step.mark)
     if (/^(commit|rollback)$/.test(step.text)) for (const mark of ['a plain BEGIN', 'READ ONLY']) marks.delete(mark)
     return answers
+  }
+
+  async #cancel(step: CancelStep): Promise<Answers | undefined> {
+    const answers = await this.#rig.pair.cancel(step)
+
+    this.#seen.count(this.#marks.has('a plain BEGIN') ? 'cancellations after a plain BEGIN' : 'other cancellations')
+    return (await this.#leavesAtLimit(answers)) ? undefined : answers
+  }
+
+  /** Releases the client if its read-only transaction has met its stated limit, because the two sides differ from then on. */
+  async #leavesAtLimit({ library }: Answers): Promise<boolean> {
+    if (!this.#marks.has('READ ONLY') || library !== 'error TIDEMARK_NEEDS_PRIMARY') return false
+
+    this.#seen.count(LIMITS.pinnedReadOnly)
+    await this.#release()
+    return true
   }
 
   #release(): Promise<void> {
