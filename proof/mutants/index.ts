@@ -1,4 +1,5 @@
 import { IN_SYNC_MUTANTS } from './in-sync.js'
+import { INTERRUPTION_MUTANTS } from './interruptions.js'
 import type { SourceMutant } from './mutant.js'
 import { PLANNER_MUTANTS } from './planner.js'
 import { PROXY_MUTANTS } from './proxy.js'
@@ -8,6 +9,7 @@ import { UNHEALTHY_REPLICA_MUTANTS } from './unhealthy-replicas.js'
 
 export const MUTANTS: readonly SourceMutant[] = [
   ...IN_SYNC_MUTANTS,
+  ...INTERRUPTION_MUTANTS,
   ...PLANNER_MUTANTS,
   ...PROXY_MUTANTS,
   ...REQUEST_MUTANTS,

@@ -32,7 +32,7 @@ type Context = Pick<
 export type PrimaryNeed = 'read' | 'write'
 
 /** Resolves to whether the primary answers on one of the application's connections. Never rejects. */
-type PrimaryCheck = (signal: AbortSignal) => Promise<boolean>
+export type PrimaryCheck = (signal: AbortSignal) => Promise<boolean>
 
 interface Waiter {
   readonly need: PrimaryNeed
@@ -130,6 +130,7 @@ export class FailoverWait {
   noteAnswer(): void {
     if (!this.isPollLate) return
 
+    this.context.cluster.primary?.noteSignOfLife()
     this.#answeredAt = this.#aliveAt = this.context.clock.now()
     for (const waiter of this.#waiters) waiter.end('resumed')
   }
@@ -139,6 +140,7 @@ export class FailoverWait {
    * pooler that is paused for a switchover still serves its open transactions.
    */
   noteSignOfLife(node: Node): void {
+    node.noteSignOfLife()
     if (node === this.context.cluster.primary && this.isPollLate) this.#aliveAt = this.context.clock.now()
   }
 

@@ -17,6 +17,7 @@ import type { FailoverRetry } from './failover-retry.js'
 import { FailoverWait, type PrimaryNeed } from './failover-wait.js'
 import type { InFlight } from './in-flight.js'
 import { noteError } from './node-errors.js'
+import { SlowAddress } from './slow-address.js'
 
 /** The search for the primary fails after this many connections that lead to another server. */
 const MAX_TRIES = 3
@@ -39,7 +40,11 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
   constructor(context: ExecutionContext<L, N>, inFlight: InFlight<L>) {
     this.#context = context
     this.#inFlight = inFlight
-    this.failover = new FailoverWait(context, signal => this.position(signal).then(Boolean, () => false))
+
+    const isAnswering = (signal: AbortSignal) => this.position(signal).then(Boolean, () => false)
+    this.failover = new FailoverWait(context, isAnswering)
+    const slowAddress = new SlowAddress(this.failover, isAnswering)
+    context.cluster.onChange(node => slowAddress.onChange(node))
   }
 
   /** Returns a free connection to the primary, if there is one now. */

@@ -7,11 +7,12 @@ import { SILENT_AFTER } from './choose-primary.js'
 
 /**
  * The declared primary's address, if it leads to the same writable server as `chosen`. It is the better one, because a
- * replica's address may have a read-only user or a smaller pool. As in a failover, one missed poll does not change that.
+ * replica's address may have a read-only user or a smaller pool. One missed poll does not change that, nor do late polls
+ * of an address that still answers.
  */
 export function declaredAddressOf(chosen: Node, nodes: readonly Node[]): Node | undefined {
   const declared = nodes.find(node => node.declaredPrimary && node.incarnation === chosen.incarnation)
-  return declared?.role === 'primary' && declared.unanswered < SILENT_AFTER ? declared : undefined
+  return declared?.role === 'primary' && (declared.unanswered < SILENT_AFTER || declared.isOnlySlow) ? declared : undefined
 }
 
 /**

@@ -72,6 +72,10 @@ export class Node {
   reachable = false
   /** How many position queries the node has left unanswered in a row. An answer from another database system counts as none. */
   unanswered = 0
+  /** @internal How many polls the primary has missed since it last answered anything at all. */
+  silentPolls = 0
+  /** @internal Whether the primary misses its polls, but its address is not known to be dead (`execution/slow-address.ts`). */
+  isOnlySlow = false
   /** Whether the node may serve: it has answered the last poll, belongs to the cluster, and is no outdated primary. */
   usable = false
   problem: NodeProblem | undefined = { reason: 'has not responded yet' }
@@ -198,6 +202,11 @@ export class Node {
 
   noteLatency(sampleMs: number): void {
     this.latencyMs = this.latencyMs === Number.POSITIVE_INFINITY ? sampleMs : smooth(this.latencyMs, sampleMs)
+  }
+
+  /** @internal Records an answer other than a poll's, such as a login or a statement's result. */
+  noteSignOfLife(): void {
+    this.silentPolls = 0
   }
 
   noteReplayRate(sample: number): void {

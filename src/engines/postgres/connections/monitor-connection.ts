@@ -128,6 +128,8 @@ export class MonitorConnection {
     this.#mustRenew = false
     if (this.#isClosed) throw new Error('closed')
     const client = await this.#dialer.connect(connectBy)
+    // A pooler whose sessions are all busy answers nothing but logins.
+    this.#node.noteSignOfLife()
     client.on('error', () => this.#close(client))
     client.on('end', () => this.#close(client))
     try {

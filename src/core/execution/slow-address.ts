@@ -1,0 +1,59 @@
+/**
+ * Tells a slow address of the primary from a dead one, while a replica's address leads to the same server.
+ *
+ * **The problem.** Both miss their polls. Leaving a slow address, such as a busy pooler, fails every write if the replica's
+ * address has a read-only user. Staying with a dead one that refuses nothing would block every request for good.
+ *
+ * **The rule.** An address whose polls are only late stays in use for as long as anything else is answered there: a statement,
+ * a login, or the position query that this class sends on the application's pool. Either choice is safe for the data, because
+ * both addresses lead to one incarnation. A failover to another server does not depend on this rule.
+ */
+import type { Node } from '../node/node.js'
+import { inBackground } from '../support/in-background.js'
+import { MAX_TIMER_MS } from '../support/kinds.js'
+import { settleWithin } from '../support/settle-within.js'
+import type { FailoverWait, PrimaryCheck } from './failover-wait.js'
+
+/** After this many polls without any answer, the address is dead. A slow login and a query must fit into them. */
+const DEAD_AFTER_POLLS = 8
+
+export class SlowAddress {
+  readonly #failover: FailoverWait
+  readonly #isAnswering: PrimaryCheck
+  /** The primary's `unanswered` at the last decision. */
+  #unanswered = 0
+  #isChecking = false
+
+  constructor(failover: FailoverWait, isAnswering: PrimaryCheck) {
+    this.#failover = failover
+    this.#isAnswering = isAnswering
+  }
+
+  /** Updates `Node.isOnlySlow`. Only a poll decides, because the application's own connection timeout looks like a refusal. */
+  onChange(node: Node): void {
+    const { primary, nodes } = this.#failover.context.cluster
+    if (node !== primary) node.isOnlySlow = false
+    if (node !== primary || node.unanswered === this.#unanswered) return
+
+    this.#unanswered = node.unanswered
+    node.silentPolls = node.unanswered === 0 ? 0 : node.silentPolls + 1
+    node.isOnlySlow = this.#failover.isPollLate && node.silentPolls < DEAD_AFTER_POLLS
+
+    const hasOtherAddress = node.declaredPrimary && nodes.some(({ twinOf }) => twinOf === node)
+    if (node.isOnlySlow && hasOtherAddress && !this.#isChecking) void inBackground(() => this.#check(node))
+  }
+
+  /** Without this query, an application that pauses would lose the address. */
+  async #check(node: Node): Promise<void> {
+    const { clock, pollTimeoutMs } = this.#failover.context
+    const stop = new AbortController()
+    const limitMs = Math.min(DEAD_AFTER_POLLS * pollTimeoutMs, MAX_TIMER_MS)
+
+    this.#isChecking = true
+    const answer = await settleWithin(clock, limitMs, () => this.#isAnswering(stop.signal), { keepAlive: false })
+    this.#isChecking = false
+    stop.abort()
+
+    if ('value' in answer && answer.value) node.noteSignOfLife()
+  }
+}
