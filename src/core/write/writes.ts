@@ -309,7 +309,8 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
 
   #planFor<R>({ session, consequences, needs, fence, policy, wantsCommitWait }: WriteRequest<R, L>): WritePlan {
     const waitsForReplicas = policy !== undefined || (wantsCommitWait && this.#commitWait !== undefined)
-    const sessionNeedsPosition = session !== undefined && (consequences.recordsPosition || needsPosition(session, fence, needs))
+    const isRecorded = consequences.recordsPosition && session?.needs.recordsWrites === true
+    const sessionNeedsPosition = session !== undefined && (isRecorded || needsPosition(session, fence, needs))
     return { capture: waitsForReplicas || sessionNeedsPosition, policy }
   }
 
