@@ -20,7 +20,7 @@ import type { LastWrite } from '../session/last-write.js'
 import type { Session } from '../session/session.js'
 
 /** What a statement has done to its transaction. */
-export type Progress = 'read' | 'wrote' | 'undone' | 'committed'
+type Progress = 'wrote' | 'undone' | 'committed'
 
 /** The open transactions of a session and its forks, which share one bookmark. */
 const openTransactions = new WeakMap<Bookmark, Set<PendingPuts>>()
@@ -42,7 +42,7 @@ export class PendingPuts {
   readonly #sessions = new Set<Session>()
   #values: { readonly write: KeptWrite; readonly rows: Rows }[] = []
   /** What has become of the transaction's last write. `undefined`: it has none. */
-  #lastChange: Exclude<Progress, 'read'> | undefined
+  #lastChange: Progress | undefined
 
   constructor(context: OwnValuesContext) {
     this.#context = context
@@ -61,10 +61,10 @@ export class PendingPuts {
     if (this.#lastChange === 'wrote') this.#values.push({ write: caches.begin(author, key, Position.zero), rows })
   }
 
-  /** Call this after each statement, and before its commit is recorded, which would count as another write of the user. */
+  /** Call this before a commit is recorded, which would count as another write of the user. */
   note(progress: Progress): void {
-    const changesNothing = progress === 'read' || (progress !== 'wrote' && this.#lastChange === undefined)
-    if (changesNothing) return
+    const hasNoWrite = progress !== 'wrote' && this.#lastChange === undefined
+    if (hasNoWrite || this.#sessions.size === 0) return
 
     this.#lastChange = progress
     this.#values = progress === 'committed' ? this.#values.filter(({ write }) => this.#context.caches.isAlone(write)) : []
@@ -72,6 +72,8 @@ export class PendingPuts {
 
   /** The transaction has ended at `position`, or its connection is released. */
   close(position?: Position): void {
+    if (this.#sessions.size === 0) return
+
     for (const { write, rows } of this.#values) keepWritten(write, rows, position, this.#context)
 
     const isRolledBack = this.#lastChange === 'wrote' || this.#lastChange === 'undone'

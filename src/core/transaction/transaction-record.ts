@@ -13,6 +13,7 @@ import type { WritePolicy } from '../routing/write-policy.js'
 import type { Session } from '../session/session.js'
 import type { ScopeId } from '../token/scope.js'
 import { type Consequences, declaredConsequences } from '../write/consequences.js'
+import { PendingPuts } from './pending-puts.js'
 import type { StatementFacts, Step, StepAnswer } from './transaction-steps.js'
 
 type Rows = StepAnswer<unknown>['rows']
@@ -31,6 +32,7 @@ export class TransactionRecord<L extends Lease> {
   mustWait = false
   /** The scopes that the transaction may have written. `undefined`: possibly everything. */
   scopes: Set<ScopeId> | undefined = new Set()
+  readonly puts: PendingPuts
   readonly #context: ExecutionContext<L, EngineNode<L>>
   /** The sessions that count this transaction as open. */
   readonly #openFor = new Set<Session>()
@@ -40,6 +42,7 @@ export class TransactionRecord<L extends Lease> {
 
   constructor(context: ExecutionContext<L, EngineNode<L>>) {
     this.#context = context
+    this.puts = new PendingPuts(context)
   }
 
   /** To be called before a statement is sent. */
@@ -90,6 +93,19 @@ export class TransactionRecord<L extends Lease> {
     for (const session of this.sessions) session.causal.doubt(writes)
   }
 
+  /** Tells {@link puts} what a statement has done. Only an explicit COMMIT proves that their transaction has committed. */
+  noteAnswer(step: Step, { isOpen, isUndone }: { readonly isOpen: boolean; readonly isUndone: boolean }): void {
+    const { statement, session, consequences = declaredBy(step) } = step
+    const mayCommitWrites = isOpen && (this.mayHaveWritten || this.#openFor.size > 0)
+    if (mayCommitWrites && session !== undefined) this.puts.openFor(session)
+
+    if (consequences.getsPolicy) this.puts.note('wrote')
+
+    const isEnd = statement.kind === 'end'
+    const isCommitted = isEnd && statement.commits && !isOpen && !isUndone
+    if (isUndone || isEnd || !isOpen) this.puts.note(isCommitted ? 'committed' : 'undone')
+  }
+
   /** Keeps rows until the transaction ends. */
   stage(session: Session, key: string, rows: Rows): void {
     // The statement has run already. So the primary's present position does not tell which writes it has seen.
@@ -115,6 +131,7 @@ export class TransactionRecord<L extends Lease> {
   letGo(): void {
     for (const session of this.#openFor) session.causal.openTransactions--
     this.#openFor.clear()
+    this.puts.close()
     this.#isReadOnly = false
   }
 

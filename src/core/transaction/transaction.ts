@@ -355,12 +355,14 @@ export class Transaction<L extends Lease, K extends L = L> {
     const held = this.#startCommitWait(step, effect, endPosition)
 
     // 4. Give the position to the sessions. A ROLLBACK TO may have undone the statement of a staged value, so it drops them all.
+    record.noteAnswer(step, effect)
     const putStaged = isUndone || !isOpen ? record.takeStaged() : undefined
     const authors = isUndone || isOpen ? undefined : [...record.sessions]
     const writers = authors && !record.getsPolicy ? [] : authors
     const { policy } = record
     if (recordsEnd) await this.#enter(position, sentAt, !isUndone)
     putStaged?.(isUndone ? undefined : endPosition)
+    if (!isOpen) record.puts.close(endPosition)
 
     if (isOpen) this.#noteUnknownPositions(step, answer, isUndone)
     if (boundsRead) this.#boundRead(step, position)
