@@ -1,0 +1,31 @@
+import { once } from 'node:events'
+import type { AddressInfo } from 'node:net'
+import { join } from 'node:path'
+import express from 'express'
+import { readYourWrites } from 'tidemark/express'
+import { type TidemarkConfig, tidemark } from 'tidemark/postgres'
+import { Notifier } from './notifier.js'
+import { albumRoutes, notReadyPage, sharingRoutes } from './routes.js'
+
+export async function createApp(config: TidemarkConfig, replicaUrl: string, port = 0) {
+  const db = await tidemark(config)
+  const notifier = new Notifier(replicaUrl)
+
+  const app = express()
+  app.use(express.static(join(import.meta.dirname, 'public')))
+  app.use(express.urlencoded())
+  // Every visitor is the same user here. Return the ID from your authentication instead.
+  app.use(readYourWrites(db, { user: () => 'demo' }))
+  app.use(albumRoutes(db), sharingRoutes(db, notifier))
+  app.use(notReadyPage)
+
+  const server = app.listen(port, '127.0.0.1')
+  await once(server, 'listening')
+  return {
+    url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
+    async close() {
+      await new Promise(resolve => server.close(resolve))
+      await Promise.all([db.close(), notifier.close()])
+    },
+  }
+}

@@ -1,0 +1,94 @@
+/** `examples/photos` in Chromium. Each test starts on the page of a photo that the paused replica lacks. */
+import type { Browser, Page } from 'playwright-core'
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest'
+import { createApp } from '../../examples/photos/app.js'
+import { SETUP } from '../../examples/photos/schema.js'
+import { fastest, sessionCache } from '../../src/index.js'
+import { type Cluster, startCluster } from '../../src/testing/index.js'
+import { chromiumMissing, launch } from '../dashboard/served-dashboard.js'
+import { configOf, NEVER_STUCK } from '../support/database.js'
+import { PATIENCE_MS } from '../support/patience.js'
+
+const REPLICA = 'replica-1'
+
+describe.skipIf(chromiumMissing)('the photo app', () => {
+  let cluster: Cluster
+  let app: Awaited<ReturnType<typeof createApp>>
+  let browser: Browser
+  let page: Page
+  let caption: string
+  let photos = 0
+
+  const open = async (path: string) => (await page.goto(app.url + path))!
+  const shownText = () => page.locator('main').innerText()
+
+  beforeAll(async () => {
+    cluster = await startCluster({ replicas: 1 })
+    await cluster.query('primary', SETUP)
+    await cluster.caughtUp()
+
+    // On a busy machine, neither the cached photo nor the paused replica may become too old.
+    const ladder = [sessionCache({ ttlMs: 600_000 }), fastest({ maxLagMs: 600_000 })]
+    app = await createApp(configOf(cluster, { ...NEVER_STUCK, ladder, waitForCatalog: true }), cluster.url(REPLICA))
+    browser = await launch()
+    page = await browser.newPage()
+    page.setDefaultTimeout(PATIENCE_MS)
+  })
+
+  afterAll(async () => {
+    await browser?.close()
+    await app?.close()
+    await cluster?.close()
+  })
+
+  beforeEach(async () => {
+    caption = `<b>Gulls</b> ${++photos}`
+    await open('/albums/harbour')
+    await page.getByLabel('Caption').fill(caption)
+    await cluster.caughtUp()
+    await cluster.pause(REPLICA)
+
+    await page.getByRole('button', { name: 'Add photo' }).click()
+    await page.waitForURL(/harbour\/\d+$/)
+  })
+
+  afterEach(() => cluster.resume(REPLICA))
+
+  test('the saved photo has a mark until the replica has it', async () => {
+    expect(await shownText()).toContain(caption)
+    await page.waitForResponse(response => response.headers()['tidemark-freshness'] === 'cached')
+    expect(await shownText()).toContain('Syncing')
+
+    await cluster.resume(REPLICA)
+    await expect.poll(shownText).not.toContain('Syncing')
+  })
+
+  test('its album is not ready, and recovers without a click', async () => {
+    const response = await open('/albums/harbour')
+    expect([response.status(), response.headers()['retry-after']]).toEqual([503, '1'])
+
+    await cluster.resume(REPLICA)
+    await page.getByText(caption).waitFor()
+  })
+
+  test('another album does not wait for it', async () => {
+    expect((await open('/albums/dunes')).status()).toBe(200)
+  })
+
+  test('the feed lacks it, and is not marked as stale', async () => {
+    const response = await open('/')
+
+    expect(await shownText()).toContain('Low tide')
+    expect(await shownText()).not.toContain(caption)
+    expect(response.headers()).not.toHaveProperty('tidemark-freshness')
+  })
+
+  test('the notifier finds it on the replica when it is shared', async () => {
+    const sharing = page.getByRole('button', { name: 'Share' }).click()
+    await expect.poll(() => cluster.query('primary', 'SELECT id FROM album_photos WHERE shared')).toHaveLength(1)
+    await cluster.resume(REPLICA)
+    await sharing
+
+    expect(await page.getByRole('listitem').innerText()).toBe(`Shared with you: ${caption}`)
+  })
+})
