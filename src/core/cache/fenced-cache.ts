@@ -35,6 +35,7 @@
 
 import { type Events, publish } from '../events/events.js'
 import { Position } from '../position/position.js'
+import type { ReadFacts } from '../session/request-needs.js'
 import type { Session } from '../session/session.js'
 import { type Clock, systemClock } from '../support/clock.js'
 import { CLOCK, number, SCOPE, TIMEOUT } from '../support/kinds.js'
@@ -47,6 +48,8 @@ import type { CacheStore } from './cache-store.js'
 /** A session that can make a copy of itself with `fork()`. The sessions of all database engines can. */
 export interface CachingSession extends Session {
   fork(): CachingSession
+  /** @internal The enclosing call of `db.withOptions()`. */
+  readonly optionsCall?: { readonly options: ReadFacts } | undefined
 }
 
 export interface FencedCacheOptions {
@@ -192,7 +195,7 @@ class StoredCache implements FencedCache {
       return load(session)
     }
     // Commit wait waits for replicas, not for caches. So a recent position would not do here.
-    const isLatest = isTokenless(session.needsOf().guarantee)
+    const isLatest = isTokenless(session.needsOf().guarantee) || session.optionsCall?.options.guarantee === 'latest'
     const needed = isLatest
       ? await session.latestPosition()
       : neededBy(session.causal.here, session.guarantee, scopeIds(options.scope))

@@ -178,8 +178,10 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
     const session = typeof scope === 'object' ? scope : undefined
     if (session !== undefined && !this.#admission.admitsAtOnce(session))
       return this.#admission.admit(session, options.signal, () => this.read(scope, options, send))
-    if (!hasWaited && !this.#isReady(session, true)) {
-      return this.#whenReady(session, options.signal, () => this.read(scope, options, send, true))
+    // A read that opts out does not wait for the session's writes from other regions.
+    const awaited = options.guarantee === 'eventual' ? undefined : session
+    if (!hasWaited && !this.#isReady(awaited, true)) {
+      return this.#whenReady(awaited, options.signal, () => this.read(scope, options, send, true))
     }
     const needs = needsOf(scope, options)
     const isUncounted = session?.served.isUncounted === true || options.isUncounted === true
