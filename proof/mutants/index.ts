@@ -6,6 +6,7 @@ import { PROXY_MUTANTS } from './proxy.js'
 import { REQUEST_MUTANTS } from './requests.js'
 import { SWITCHOVER_MUTANTS } from './switchover.js'
 import { UNHEALTHY_REPLICA_MUTANTS } from './unhealthy-replicas.js'
+import { WITH_OPTIONS_MUTANTS } from './with-options.js'
 
 export const MUTANTS: readonly SourceMutant[] = [
   ...IN_SYNC_MUTANTS,
@@ -15,4 +16,5 @@ export const MUTANTS: readonly SourceMutant[] = [
   ...REQUEST_MUTANTS,
   ...UNHEALTHY_REPLICA_MUTANTS,
   ...SWITCHOVER_MUTANTS,
+  ...WITH_OPTIONS_MUTANTS,
 ]

@@ -10,7 +10,7 @@ import { readYourWrites } from '../../src/http/express.js'
 import * as onFastify from '../../src/http/fastify.js'
 import * as onHono from '../../src/http/hono.js'
 import { TOKEN_HEADER } from '../../src/http/index.js'
-import { memoryTokenStore, notReady, replica } from '../../src/index.js'
+import { memoryTokenStore, notReady, primary, replica } from '../../src/index.js'
 import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.js'
 import { chromiumMissing, launch } from '../dashboard/served-dashboard.js'
 import { configOf, NEVER_STUCK, openDatabase, warm } from '../support/database.js'
@@ -94,6 +94,19 @@ test("a second mount's guarantee counts, in both directions", async () => {
   expect(await finds('GET', 'latest')).toBe(true)
   expect(await finds('POST', '')).toBe(true)
   expect(await finds('POST', 'read-your-writes')).toBe(false)
+})
+
+test("a second mount's ladder counts for its route only", async () => {
+  const { db, id } = await lagging()
+  const routes = express().use(readYourWrites(db))
+  routes.use('/profile', readYourWrites(db, { ladder: [primary()] }))
+  // A mount without a ladder keeps the earlier one.
+  const app = await serve(routes.use(readYourWrites(db), nodeHandler(db)))
+  onTestFinished(app.close)
+
+  const finds = async path => (await (await fetch(`${app.origin}/${path}?id=${id}`)).json()).found
+  expect(await finds('profile')).toBe(true)
+  expect(await finds('feed')).toBe(false)
 })
 
 test('the option credentials replaces the usual headers', async () => {

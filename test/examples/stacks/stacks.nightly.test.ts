@@ -9,6 +9,7 @@ import { Browser } from '../browser.js'
 import { INSTALL_TIMEOUT_MS, type InstalledExample, installExample } from '../install-example.js'
 import { answerOf, type Connect, overHttp, overSocketIo, overTrpc, overWs } from './clients.js'
 import { testMysqlOrms } from './mysql-orms.js'
+import { testPrismaOptions } from './prisma-options.js'
 import { build, glueOf, PROGRAMS, type Program, type Reads, Running, type Variant } from './programs.js'
 import { testRecipes } from './recipes.js'
 import { testSocketSessions } from './socket-sessions.js'
@@ -95,6 +96,7 @@ describe('tidemark/websocket', () => {
 
 testRecipes(() => example)
 testMysqlOrms(() => example)
+testPrismaOptions(() => example)
 
 async function start({ program, env }: Pick<Stack, 'program' | 'env'>, variant: Variant): Promise<Pair> {
   const urls = { PRIMARY_URL: cluster.url('primary'), REPLICA_URL: REPLICAS.map(name => cluster.url(name)).join(' ') }

@@ -1,0 +1,35 @@
+/** The rules that keep the options of `db.withOptions()` away from other statements. */
+import { mutantsOf, type SourceMutant } from './mutant.js'
+
+const SUITE = 'options reach the statements of their function, and no others, on PostgreSQL'
+const rule = (name: string) => ['test/rules/with-options.long.test.ts', `${SUITE} ${name}`] as const
+const OUTLIVING = rule('work that outlives the function loses the options that weaken it')
+
+export const WITH_OPTIONS_MUTANTS: readonly SourceMutant[] = [
+  ...mutantsOf('src/engines/sql/with-options/options-calls.ts', [
+    ['options-reach-sibling', 'this.storage.run(call, work)', '(this.storage.enterWith(call), work())', rule('eventual')],
+    ['options-never-end', 'result.finally(() => call.end())', 'result', OUTLIVING],
+    [
+      'options-reach-other-session',
+      '|| call.appliesTo(session)',
+      '|| true',
+      rule('a fork gets the options, and another session is logged instead'),
+    ],
+  ]),
+  ...mutantsOf('src/engines/sql/checkout.ts', [
+    [
+      'options-stay-on-client',
+      'this.#begunIn = call',
+      'this.#begunIn ??= call',
+      rule("a client's next transaction does not get the policy of the previous one"),
+    ],
+  ]),
+  ...mutantsOf('src/orm/prisma.ts', [
+    [
+      'options-reach-batch',
+      'batchKeyOf(db.currentSession)',
+      'db.currentSession',
+      ['src/orm/prisma.test.ts', 'operations share a tick only within one call of withOptions'],
+    ],
+  ]),
+]
