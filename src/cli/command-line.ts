@@ -31,6 +31,7 @@ export const COMMANDS: readonly Command[] = [
 const HELP = `Read-your-writes over replicated databases.
 
 Usage: tidemark <command> [options]
+       tidemark help [command]
 
 Commands:
 ${COMMANDS.map(({ name, summary }) => `  ${name.padEnd(12)} ${summary}`).join('\n')}
@@ -43,6 +44,7 @@ Exit codes: 0 success, 1 failure, 2 invalid arguments.`
 
 /** Runs one command line and resolves to its exit code. Never rejects. */
 export async function runCommandLine([name = '', ...args]: readonly string[], terminal: Terminal): Promise<number> {
+  if (name === 'help') return runCommandLine([...args.slice(0, 1), '--help'], terminal)
   if (name === '--version' || name === '-v') {
     terminal.print(createRequire(import.meta.url)('tidemark/package.json').version)
     return EXIT.OK

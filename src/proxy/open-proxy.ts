@@ -95,7 +95,9 @@ export async function openProxy(options: ProxyOptions): Promise<RunningProxy> {
   const listener = new Listener({ users, certificate, allowPlaintext, ...limits, connect, warn })
   const address = await listener.listen(host, port).catch(async error => {
     await backend.close()
-    throw new Error(`cannot listen on port ${port} of ${host} (${error.code}); choose another address with --listen`)
+    throw new Error(`cannot listen on port ${port} of ${host} (${error.code}); choose another address with --listen`, {
+      cause: error,
+    })
   })
   if (isInProcess) listener.unref()
   const { user, password, database } = destinationOf(nodes[0]!)

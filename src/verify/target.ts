@@ -3,7 +3,7 @@ import type { ToolEngine, VerifiedNode } from './engines/tool-engine.js'
 /** The cluster to verify, and what the run may do to it. */
 export interface Target {
   readonly engine: ToolEngine
-  /** All nodes, the primary first. */
+  /** All nodes, in any order. */
   readonly nodes: readonly VerifiedNode[]
   /** The URL of a load balancer in front of all replicas. `undefined`: there is none. */
   readonly balancedUrl: string | undefined

@@ -42,6 +42,14 @@ test('serves the page of a cluster until it is interrupted', async () => {
   await reader.cancel().catch(() => {})
 })
 
+test('a busy port gets the remedy', async () => {
+  const { port } = new URL(cluster.url('primary'))
+  const { code, stderr } = await cli.run(['dashboard', ...cluster.urls, '--port', port])
+
+  expect(code).toBe(1)
+  expect(stderr).toMatch(`port ${port} of 127.0.0.1 is already in use (EADDRINUSE). Stop the program that uses it, or choose`)
+})
+
 test.each([
   ['no nodes', [], 'Expected the URLs of the servers'],
   ['a port that is none', ['postgres://127.0.0.1:1/x', '--port', '99999'], '--port must be a whole number'],

@@ -370,7 +370,7 @@ describe('the end', () => {
     const { demo, url } = await startDemo('--replicas', '1')
     const { code, stdout, stderr } = await cli.run(['demo', '--port', new URL(url).port], { TMPDIR: temporary })
     expect([code, stdout]).toEqual([1, ''])
-    expect(stderr).toMatch(/EADDRINUSE/)
+    expect(stderr).toMatch(/port \d+ of 127.0.0.1 is already in use .* choose another port with --port/)
     demo.kill('SIGINT')
     await once(demo, 'exit')
     expect([leftProcesses(), leftFiles()]).toEqual([[], []])

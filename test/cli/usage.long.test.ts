@@ -15,6 +15,8 @@ afterAll(() => cli.remove())
 describe('the command line', () => {
   test.each([
     [['--help'], /Usage: tidemark <command>/],
+    [['help'], /Usage: tidemark <command>/],
+    [['help', 'status'], /Usage: tidemark status URL/],
     [['demo', '--help'], /Usage: tidemark demo/],
     [['status', '-h'], /Usage: tidemark status URL/],
     [['grants', '--help'], /Usage: tidemark grants \[--tables\] \[--auth-query\] ROLE/],
@@ -31,6 +33,7 @@ describe('the command line', () => {
 
   test.each([
     [[], /which command/],
+    [['help', 'verfy'], /there is no command 'verfy'; did you mean 'verify'\?/],
     [['fly'], /there is no command 'fly'/],
     [['verfy'], /there is no command 'verfy'; did you mean 'verify'\?/],
     [['demo', '--fast'], /Unknown option '--fast'/],
@@ -56,8 +59,9 @@ describe('the command line', () => {
     [['use-primary', 'db', 'mysql://db'], /MySQL and MariaDB store no decision/],
     [['check'], /Expected the files/],
     [['check', '/not/there.jsonl'], /\/not\/there.jsonl: cannot be read/],
-    [['verify'], /Expected --embedded, or --primary URL and --replica URL/],
-    [['verify', '--primary', 'postgres://a'], /Expected --embedded, or --primary URL and --replica URL/],
+    [['verify'], /Expected --embedded, or the URLs/],
+    [['verify', '--primary', 'postgres://a'], /Expected --embedded, or the URLs/],
+    [['verify', 'postgres://a'], /Expected a replica's URL too/],
     [['verify', '--embedded', '--inject'], /--inject cannot be used with --embedded/],
     [['verify', '--embedded', '--replica', 'postgres://a'], /--replica cannot be used with --embedded/],
     [['verify', '--embedded', '--duration', '0'], /--duration must be a whole number from 1 to 3600/],

@@ -186,7 +186,8 @@ describe('on a cluster that was there before', () => {
 
   test('uses the present lag, changes nothing, and names the paths that it skips', LONG, async () => {
     await cluster.lag('replica-1', 1_000)
-    const running = cli.run(['verify', ...urls(), ...LIGHT, '--duration', '4', '--json'])
+    const bareWithPrimaryLast = [...cluster.replicas, 'primary'].map(node => cluster.url(node))
+    const running = cli.run(['verify', ...bareWithPrimaryLast, ...LIGHT, '--duration', '4', '--json'])
     await until(async () => (await schemas()).length > 0, 'the run is under way', HANGS_MS)
     const delays = new Set<string>()
     const ended = running.then(() => true)

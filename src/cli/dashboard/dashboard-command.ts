@@ -9,7 +9,7 @@ import { tidemark as onPostgres } from '../../engines/postgres/index.js'
 import { errorBudget } from '../../observe/index.js'
 import { engineOf } from '../../verify/engines/index.js'
 import { type Command, EXIT, parse, wholeNumber } from '../command.js'
-import { UsageError, usageErrorOf } from '../errors.js'
+import { listenErrorOf, UsageError, usageErrorOf } from '../errors.js'
 import type { Terminal } from '../terminal.js'
 
 const DEFAULT_PORT = 8090
@@ -77,7 +77,7 @@ async function serve(db: ShownDatabase, { host, port }: { readonly host: string;
   })
   try {
     server.listen(port, host)
-    await once(server, 'listening')
+    await once(server, 'listening').catch(error => Promise.reject(listenErrorOf(error)))
     if (!local) terminal.warn(`warning: anybody who can reach ${host} can see this page: it has no authentication`)
     terminal.print(`Open ${terminal.paint('bold', urlOf(server))}`, 'Press Ctrl-C to stop.')
     if (!terminal.signal.aborted) await once(terminal.signal, 'abort')

@@ -2,7 +2,7 @@ import { once } from 'node:events'
 import { PROXY_DEFAULTS } from '../../proxy/open-proxy.js'
 import { type Command, EXIT, type Parsed, parse, refusePositionals, wholeNumber } from '../command.js'
 import { engineOption } from '../engine-option.js'
-import { UsageError } from '../errors.js'
+import { listenErrorOf, UsageError } from '../errors.js'
 import { count } from '../format.js'
 import type { Terminal } from '../terminal.js'
 import type { Demo, StartOptions } from './demo.js'
@@ -77,12 +77,12 @@ export const demoCommand: Command = {
     refusePositionals(positionals)
     checkTogether(values)
     if (values.proxy === true) {
-      await runProxyDemo({ ...startOptions(values, terminal), ...clusterOptions(values, terminal) }, terminal)
+      await runProxyDemo({ ...startOptions(values, terminal), ...clusterOptions(values, terminal) }, terminal).catch(explain)
       return EXIT.OK
     }
     const fallback = values.regions === true ? DEFAULTS.regionsRounds : DEFAULTS.rounds
     const rounds = wholeNumber('--rounds', values.rounds, fallback, 1, 1_000)
-    const demo = await start(values, terminal)
+    const demo = await start(values, terminal).catch(explain)
     try {
       if (values.once === true) return await runOnce(demo, rounds, values.json === true, terminal)
       return await runUntilStopped(demo, terminal)
@@ -95,6 +95,10 @@ export const demoCommand: Command = {
 }
 
 type Values = Parsed<typeof OPTIONS>['values']
+
+function explain(error: unknown): never {
+  throw listenErrorOf(error)
+}
 
 /** Throws {@link UsageError} for an option that has no effect beside another one, such as `--port` with `--once`. */
 function checkTogether(values: Values): void {

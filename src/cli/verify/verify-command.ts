@@ -19,7 +19,10 @@ const MAX_SESSIONS = 100
 const HELP = `Checks on a real cluster that authors see their own writes, on every path from an application to its data.
 
 Usage: tidemark verify --embedded [--engine NAME] [--regions] [options]
+       tidemark verify URL… [options]
        tidemark verify --primary URL --replica URL… [options]
+
+Give the URLs of the primary and its replicas in any order, as for tidemark status.
 
 Many users write and immediately read back while replicas lag. They use each replica, rung and preset, the pool, HTTP with
 cookies and with headers, a second device, and so on. The recorded history is then checked for stale reads.
@@ -76,8 +79,7 @@ export const verifyCommand: Command = {
   help: HELP,
   async run(args, terminal) {
     const { values, positionals } = parse(args, OPTIONS)
-    refusePositionals(positionals)
-    const open = targetOf(values)
+    const open = targetOf(values, positionals)
     const options: VerifyOptions = {
       durationMs: wholeNumber('--duration', values.duration, DEFAULTS.durationS, 1, MAX_DURATION_S) * 1_000,
       rate: wholeNumber('--rate', values.rate, values.embedded ? DEFAULTS.embeddedRate : DEFAULTS.rate, 1, MAX_RATE),
@@ -125,9 +127,10 @@ function refuseAddresses({ primary, replica, balanced, inject }: Values): void {
 }
 
 /** Returns a function that starts the cluster, or connects to it. Throws {@link UsageError} if the options name no cluster. */
-function targetOf(values: Values): (signal: AbortSignal) => Promise<Target> {
+function targetOf(values: Values, bareUrls: readonly string[]): (signal: AbortSignal) => Promise<Target> {
   const { embedded, regions, primary, replica = [], balanced, inject = false } = values
   if (embedded) {
+    refusePositionals(bareUrls)
     refuseAddresses(values)
     const engine = engineOption(values.engine)
     const apply = applyOption(values.apply, engine)
@@ -139,13 +142,17 @@ function targetOf(values: Values): (signal: AbortSignal) => Promise<Target> {
       throw new UsageError(`--${option} needs --embedded. For your own cluster, the URLs determine the engine`)
   }
   if (regions) throw new UsageError('--regions needs --embedded, because it starts its own regions')
-  if (primary === undefined || replica.length === 0) {
-    throw new UsageError('Expected --embedded, or --primary URL and --replica URL for each replica')
+
+  const urls = [...(primary === undefined ? [] : [primary]), ...replica, ...bareUrls]
+  const namesBoth = primary !== undefined && replica.length > 0
+  if (!namesBoth && bareUrls.length === 0) {
+    throw new UsageError('Expected --embedded, or the URLs of the primary and of each replica')
   }
+
   try {
-    const engine = engineOf(primary)
-    const nodes = engine.nodesOf([primary, ...replica])
-    if (nodes.length < 2) throw new UsageError('Expected --replica URL with a server other than the primary')
+    const engine = engineOf(urls[0]!)
+    const nodes = engine.nodesOf(urls)
+    if (nodes.length < 2) throw new UsageError("Expected a replica's URL too, with a server other than the primary")
     const balancedUrl = balanced === undefined ? undefined : engine.nodesOf([balanced])[0]!.url
     return () => givenTarget({ nodes, balancedUrl, inject }, engine)
   } catch (error) {
