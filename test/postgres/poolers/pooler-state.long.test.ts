@@ -4,7 +4,7 @@ import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { systemClock } from '../../../src/core/support/clock.js'
 import { probePoolMode } from '../../../src/engines/postgres/connections/pool-mode.js'
-import type { TidemarkConfig } from '../../../src/engines/postgres/index.js'
+import type { Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { openWaiting, portOf, until } from '../../support/database.js'
 import { pgBouncerMissing, pgBouncerTracksStatements, type Settings, startPgBouncer } from '../../support/pgbouncer.js'
@@ -189,6 +189,23 @@ describe.skipIf(pgBouncerMissing)('behind PgBouncer', () => {
     await answers
 
     expect(await cluster.query('primary', 'SELECT id FROM notes WHERE id = 3')).toEqual([{ id: 3 }])
+  })
+
+  test('a pooler that answers nothing but logins counts as slow, not as dead', async () => {
+    const pooler = await poolerFor('primary', { pool_mode: 'transaction' })
+    await using db = await openWaiting(cluster, {
+      ...PATIENT,
+      primary: pooler.url,
+      nodes: [],
+      pollTimeoutMs: 100,
+      idleAfterMs: 600_000,
+    })
+    const core: Tidemark['core'] = Reflect.get(db, 'core')
+    const node = core.cluster.nodes[0]!
+
+    await pooler.command('PAUSE')
+    await until(() => node.unanswered > 8 && node.isOnlySlow, 'the pooler counts as slow after many late polls')
+    await pooler.command('RESUME')
   })
 
   test.each<Settings>([
