@@ -20,7 +20,10 @@ export interface SqlNodeOptions<PoolConfig, Pool> {
   readonly name?: string
   /** The region that the server is in. Processes with the same `region` prefer it. Default none. */
   readonly region?: string
-  /** The server's share of reads relative to otherwise equal replicas: a weight of 2 gets about twice as many as 1. Default 1. */
+  /**
+   * The server's share of concurrent reads, relative to otherwise equal replicas: a weight of 2 gets about twice as many as 1.
+   * With one read at a time, the heaviest gets them all. Default 1.
+   */
   readonly weight?: number
   /**
    * Set this if the address leads to several servers, as a load balancer or a reader endpoint does. Each read then checks

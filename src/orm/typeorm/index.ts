@@ -18,7 +18,7 @@ export type { AttachedDatabase, AttachOptions }
 const ALL_ON_PRIMARY =
   "TypeORM has replication.defaultMode: 'master', which keeps all reads on the primary. Remove it to let Tidemark route them"
 const QUERY_CACHE =
-  "TypeORM's query cache is on. One user can fill it from a lagging replica, and another then misses their own write until the entry expires. Run cached queries in db.background.run(), or use guarantee: 'commit-wait'"
+  "TypeORM's query cache is on. One user can fill it from a lagging replica, and another then misses their own write until the entry expires. Run cached queries in db.withOptions({ guarantee: 'latest' }, …)"
 const BYPASSED =
   'attach() was called while initialize() was running, so TypeORM uses its own pool and no replica. Await one before you call the other'
 
