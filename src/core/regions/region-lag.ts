@@ -89,6 +89,7 @@ export class RegionLagMeter {
   /** Forgets the measurement, because an outdated value could hide a stopped region. */
   stop(): void {
     this.#timer?.cancel()
+    this.#timer = undefined
     this.#pending = []
     this.#measuredMs = 0
     this.#isReachable = undefined
@@ -102,16 +103,17 @@ export class RegionLagMeter {
     return located?.position.isZero ? undefined : located?.position
   }
 
+  /** Keeps a check that is already scheduled. Otherwise frequent probes would postpone it for ever. */
   #scheduleCheck(): void {
-    this.#timer?.cancel()
     const awaited = this.#pending.find(({ position }) => position !== undefined)
-    if (awaited === undefined) return
+    if (awaited === undefined || this.#timer !== undefined) return
 
     const pauseMs = Math.min(PAUSE.maxMs, Math.max(PAUSE.minMs, this.#ageOf(awaited) * PAUSE.shareOfAge))
     this.#timer = this.#clock.setTimer(() => void this.#check(), pauseMs)
   }
 
   async #check(): Promise<void> {
+    this.#timer = undefined
     await this.#arrivals.refresh()
 
     const hasArrived = ({ position }: Probe) => position !== undefined && this.#arrivals.missingOf(position).isZero

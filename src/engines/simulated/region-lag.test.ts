@@ -37,7 +37,7 @@ test('the lag grows for as long as replication is stopped', async () => {
   expect(await lagAfter(150, 200)).toEqual(lag(ms => ms >= 30_000))
 
   replication['eu to us'].isPaused = false
-  expect(await lagAfter(2)).toEqual(HEALTHY)
+  expect(await lagAfter(15, 200)).toEqual(HEALTHY)
 })
 
 test('a region counts as lagging while it is unreachable', async () => {
