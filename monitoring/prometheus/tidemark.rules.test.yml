@@ -180,6 +180,20 @@ tests:
               summary: 'Replicas of shop in eu are 1m 30s behind'
               runbook: docs/operation/runbook.md#tidemarkregionlag
 
+  - name: stopped replication from another region fires, and an ordinary lag does not
+    interval: 30s
+    input_series:
+      - { series: 'tidemark_region_lag_seconds{db="shop",region="us",from="eu"}', values: '0+30x20' }
+      - { series: 'tidemark_region_lag_seconds{db="shop",region="us",from="ap"}', values: '0.3x20' }
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: TidemarkRegionLag
+        exp_alerts:
+          - exp_labels: { severity: page, db: shop, region: us, from: eu }
+            exp_annotations:
+              summary: 'Writes from eu to shop in us are 5m 0s behind'
+              runbook: docs/operation/runbook.md#tidemarkregionlag
+
   - name: unknown staleness fires, but not for an unusable node, nor for a balanced address
     interval: 30s
     input_series:

@@ -100,13 +100,14 @@ groups:
           summary: '{{ $value | humanizePercentage }} of the reads of {{ $labels.db }} wait more than 20 ms for a replica'
           runbook: docs/operation/runbook.md#tidemarkaddedlatencybudgetburn
 
+      # The lag between regions needs the canary. It also grows while the other region is unreachable.
       - alert: TidemarkRegionLag
-        expr: tidemark:node_staleness:max_by_region > 1
+        expr: tidemark:node_staleness:max_by_region > 1 or max by (db, region, from) (tidemark_region_lag_seconds) > 1
         for: 2m
         keep_firing_for: 2m
         labels: { severity: page }
         annotations:
-          summary: 'Replicas of {{ $labels.db }} in {{ if $labels.region }}{{ $labels.region }}{{ else }}no region{{ end }} are {{ $value | humanizeDuration }} behind'
+          summary: '{{ if $labels.from }}Writes from {{ $labels.from }} to{{ else }}Replicas of{{ end }} {{ $labels.db }} in {{ if $labels.region }}{{ $labels.region }}{{ else }}no region{{ end }} are {{ $value | humanizeDuration }} behind'
           runbook: docs/operation/runbook.md#tidemarkregionlag
 
       # Reads that are slow on every server try the primary now and then. So a small share is no overload.

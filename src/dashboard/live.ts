@@ -14,7 +14,7 @@ import { type BudgetState, budgetState, type ShownBudget } from './shown-budget.
 export interface Point {
   /** Milliseconds since 1970. */
   readonly at: number
-  /** For each node, how old its data can be at most, in milliseconds. */
+  /** For each node, and each other region as `from region <name>`, how old its data can be at most, in milliseconds. */
   readonly staleness: Readonly<Record<string, number | null>>
   /** The median time that reads waited for a replica to catch up, in milliseconds. `p99`: the 99th percentile. */
   readonly p50: number | null
@@ -157,9 +157,11 @@ export class Live {
       const isKnown = usable && ageMs === 0
       return [node, isKnown ? (stalenessMs ?? null) : null] as const
     })
+    const regions = nodes.flatMap(({ regionLag = [] }) => regionLag.map(({ from, lagMs }) => [`from region ${from}`, lagMs]))
+
     return {
       at: this.#clock.wallNow(),
-      staleness: Object.fromEntries(staleness),
+      staleness: Object.fromEntries([...staleness, ...regions]),
       p50: quantile(recent, 0.5) ?? null,
       p99: quantile(recent, 0.99) ?? null,
     }
@@ -189,6 +191,7 @@ export class Live {
       violations: sum(paths.map(({ violations }) => violations)),
       canaryReads: sum(paths.map(path => path.reads)),
       writes: writes.certain + writes.uncertain,
+      remoteReads: sum(Object.values(reads.byRemoteRegion ?? {})),
       skippedReplica: writes.skippedReplica ?? 0,
       possiblyLost: sum(Object.values(lostWrites)),
       failovers,

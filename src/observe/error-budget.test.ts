@@ -214,3 +214,20 @@ test('one that cannot be is not left listening', () => {
   expect(listeners()).toBeGreaterThan(before)
   budget.close()
 })
+
+test.each([
+  [true, 'replication from region eu is 12000 ms behind'],
+  [false, 'region eu is unreachable, so its writes may not be arriving'],
+])('lag from another region fires until it ends, also in an idle process (reachable: %s)', async (reachable, message) => {
+  const [clock, db] = [new VirtualClock(), new Database()]
+  using budget = errorBudget(db as unknown as Observed, { clock })
+  const alertsAt = async (lagMs: number) => {
+    db.nodes = [{ ...replica('us', 0), role: 'primary', ageMs: 5_000, regionLag: [{ from: 'eu', lagMs, reachable }] }]
+    await clock.advance(MINUTE)
+    return budget.alerts
+  }
+
+  expect(await alertsAt(300)).toEqual([])
+  expect(await alertsAt(12_000)).toMatchObject([{ name: 'regionLag from eu', message }])
+  expect(await alertsAt(300)).toEqual([])
+})

@@ -2,8 +2,9 @@
  * A read-after-write service-level objective: how much of its error budget is left, how fast it burns, and who is told.
  */
 
-import type { Observed } from '../core/database/observed.js'
+import type { Observed, ObservedNode } from '../core/database/observed.js'
 import { listen, publish } from '../core/events/events.js'
+import type { RegionLag } from '../core/regions/region-lag.js'
 import { checkDatabase } from '../core/support/check-database.js'
 import { type Clock, systemClock, type Timer } from '../core/support/clock.js'
 import { Hysteresis } from '../core/support/hysteresis.js'
@@ -17,7 +18,7 @@ export interface Objective {
   readonly violations?: number
   /** The limit for the 99th percentile of added read latency, in milliseconds. Default 20. */
   readonly addedLatencyP99Ms?: number
-  /** The maximum replication lag of any usable server in a region, in milliseconds. Default 1 000. */
+  /** The maximum replication lag of any usable server in a region, and between regions, in milliseconds. Default 1 000. */
   readonly regionLagMs?: number
   /** The fraction of reads that may fail or fall back, for example from a replica to the primary. Default 0.05. */
   readonly fallbackShare?: number
@@ -110,6 +111,7 @@ export class ErrorBudget {
   readonly #onAlert: ErrorBudgetOptions['onAlert']
   readonly #rates: ReadonlyMap<AlertName, BurnRate>
   readonly #lags = new Map<string, Hysteresis>()
+  readonly #lagsBetween = new Map<string, Hysteresis>()
   readonly #active = new Map<AlertName, Alert>()
   readonly #stop: () => void
   #timer: Timer | undefined
@@ -172,7 +174,10 @@ export class ErrorBudget {
   look(): void {
     const now = this.#clock.now()
     for (const [name, rate] of this.#rates) this.#settle(name, rate.look(now), burn => describeBurn(name, burn))
-    this.#lookAtRegions(now)
+
+    const nodes = this.#db.status()
+    this.#lookAtRegions(nodes, now)
+    this.#lookBetweenRegions(nodes, now)
   }
 
   /** Stops watching. Idempotent. */
@@ -196,8 +201,7 @@ export class ErrorBudget {
     else this.#report(alert)
   }
 
-  #lookAtRegions(now: number): void {
-    const nodes = this.#db.status()
+  #lookAtRegions(nodes: readonly ObservedNode[], now: number): void {
     // An idle process does not ask its servers, so their lag is not known. Alerts stay as they are.
     if (nodes.some(node => node.ageMs > 0)) {
       for (const state of this.#lags.values()) state.skip()
@@ -216,6 +220,18 @@ export class ErrorBudget {
       this.#lags.set(region, state)
       const lag = lagMs.get(region) ?? 0
       if (state.update(lag, now)) this.#report(regionAlert(this.#db.name, region, state.raised, lag))
+    }
+  }
+
+  /** Without a canary nothing is measured, and the alerts stay as they are. */
+  #lookBetweenRegions(nodes: readonly ObservedNode[], now: number): void {
+    const lags = nodes.flatMap(({ regionLag = [] }) => regionLag)
+    if (lags.length === 0) for (const state of this.#lagsBetween.values()) state.skip()
+
+    for (const lag of lags) {
+      const state = this.#lagsBetween.get(lag.from) ?? new Hysteresis(this.objective.regionLagMs)
+      this.#lagsBetween.set(lag.from, state)
+      if (state.update(lag.lagMs, now)) this.#report(remoteRegionAlert(this.#db.name, lag, state.raised))
     }
   }
 
@@ -241,6 +257,14 @@ function regionAlert(db: string, region: string, raised: boolean, lagMs: number)
   const far = Number.isFinite(lagMs) ? `${Math.round(lagMs)} ms behind at most` : 'behind by an unknown amount'
   const message = raised ? `${where} are ${far}` : `${where} have caught up`
   return { db, name: `regionLag ${region}`, state: raised ? 'firing' : 'resolved', severity: 'page', message }
+}
+
+function remoteRegionAlert(db: string, { from, lagMs, reachable }: RegionLag, raised: boolean): Alert {
+  const problem = reachable
+    ? `replication from region ${from} is ${Math.round(lagMs)} ms behind`
+    : `region ${from} is unreachable, so its writes may not be arriving`
+  const message = raised ? problem : `replication from region ${from} has caught up`
+  return { db, name: `regionLag from ${from}`, state: raised ? 'firing' : 'resolved', severity: 'page', message }
 }
 
 function describeBurn(name: AlertName, { longBurn, shortBurn, longMs, shortMs, threshold }: Burn): string {

@@ -6,6 +6,7 @@
 import { OUT_OF_SYNC_REASONS } from '../core/commit-wait/out-of-sync.js'
 import type { Observed, ObservedNode } from '../core/database/observed.js'
 import type { Stats } from '../core/events/stats.js'
+import type { RegionLag } from '../core/regions/region-lag.js'
 
 /** The state of a database at one moment. */
 export interface Snapshot {
@@ -73,6 +74,13 @@ function gaugeOfNodes(name: string, unit: string, help: string, valueAt: (node: 
   return { name: `tidemark.node.${name}`, kind: 'gauge', unit, help, labels, samples }
 }
 
+/** A gauge for each other region. The canary measures it, so it stays valid while the process is idle. */
+function regionGauge(name: string, unit: string, help: string, valueAt: (lag: RegionLag) => number): Measure {
+  const samples = ({ nodes }: Snapshot): Sample[] =>
+    nodes.flatMap(({ region = '', regionLag = [] }) => regionLag.map((lag): Sample => [valueAt(lag), { region, from: lag.from }]))
+  return { name: `tidemark.region.${name}`, kind: 'gauge', unit, help, labels: ['region', 'from'], samples }
+}
+
 /** The node's role as a label, or `balanced`: the address leads to several servers, and each may have another role. */
 const roleOf = ({ balanced, role }: ObservedNode) => (balanced ? 'balanced' : (role ?? 'unknown'))
 
@@ -108,6 +116,11 @@ export const MEASURES: readonly Measure[] = Object.freeze([
     labels: ['node', 'reason'],
     samples: ({ nodes }) => nodes.flatMap(outOfSyncSamples),
   },
+  regionGauge('lag', 's', 'Replication lag from another region to this one. Needs the canary.', lag => lag.lagMs / 1_000),
+  regionGauge('reachable', '{region}', '1 if the other region answered the canary, else 0.', lag => Number(lag.reachable)),
+  counter('region.reads', '{read}', 'Reads that another region served.', ['from'], ({ reads }) =>
+    each(reads.byRemoteRegion ?? {}, 'from'),
+  ),
   {
     name: 'tidemark.waiting_readers',
     kind: 'gauge',

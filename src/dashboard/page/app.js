@@ -8,6 +8,8 @@
 const uPlot = /** @type {any} */ (globalThis).uPlot
 
 const KEEP_POINTS = 600
+/** The lag from another region is highlighted above this, which is the default objective. Milliseconds. */
+const REGION_LAG_MS = 1_000
 /**
  * If the server has sent nothing for this long, the connection counts as lost, even if the browser has not
  * noticed yet. Milliseconds.
@@ -57,7 +59,13 @@ function nodeCard(node, primary) {
   const problem = node.problem ?? historyProblem(node, primary)
   if (problem) card.append(element('p', { class: 'problem' }, problem))
   if (node.outOfSync) card.append(element('p', { class: 'problem' }, `out of sync, because ${node.outOfSync.because}`))
+  card.append(...(node.regionLag ?? []).map(regionLagLine))
   return card
+}
+
+function regionLagLine({ from, lagMs, reachable }) {
+  const text = reachable ? `replication lag from region ${from}: ${ms(lagMs)}` : `region ${from} is unreachable`
+  return element('p', reachable && lagMs <= REGION_LAG_MS ? {} : { class: 'problem' }, text)
 }
 
 /** Why a replica that looks healthy needs attention: it has not followed the last promotion. */
@@ -160,7 +168,10 @@ function options(figure, labels) {
 
 function showCharts(nodes) {
   const replicas = nodes.filter(node => node.role !== 'primary').map(node => node.node)
-  showChart('staleness', replicas, (point, node) => (Object.hasOwn(point.staleness, node) ? point.staleness[node] : null))
+  const regions = nodes.flatMap(node => node.regionLag ?? []).map(({ from }) => `from region ${from}`)
+  showChart('staleness', [...replicas, ...regions], (point, node) =>
+    Object.hasOwn(point.staleness, node) ? point.staleness[node] : null,
+  )
   showChart('latency', ['p50', 'p99'], (point, label) => point[label])
 }
 
@@ -194,6 +205,7 @@ function showNumbers(state) {
       numbers.canaryReads > 0 ? whole.format(numbers.violations) : 'not tested',
       numbers.violations > 0 ? 'bad' : '',
     ],
+    ...(numbers.remoteReads > 0 ? [['reads in other regions', whole.format(numbers.remoteReads)]] : []),
     ['canary reads', whole.format(numbers.canaryReads)],
     ['writes', whole.format(numbers.writes)],
     ...(numbers.skippedReplica > 0 ? [['skipped a replica', whole.format(numbers.skippedReplica)]] : []),

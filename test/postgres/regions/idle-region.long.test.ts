@@ -1,7 +1,9 @@
 /** A user on a new device may have written anywhere. So each region is asked, also one that has not written for long. */
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { Registry } from 'prom-client'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { type Tidemark, tidemark } from '../../../src/engines/postgres/index.js'
 import { CREATE_REGION_TABLE } from '../../../src/engines/postgres/regions/region-table.js'
+import { prometheus } from '../../../src/observe/index.js'
 import { type Regions, startRegions } from '../../../src/testing/index.js'
 import { SECRET } from '../../support/database.js'
 
@@ -32,4 +34,28 @@ test('an idle region has nothing of the user, so no loss is reported', async () 
     await session.query('SELECT 1')
     expect(session.lastOutcome).toMatchObject({ possiblyLost: false, guarantee: 'read-your-writes' })
   }
+})
+
+test('with the canary, the lag from an idle region is exported, and grows only while its subscription is stopped', async () => {
+  const register = new Registry()
+  const exporter = await prometheus(db, { register })
+  onTestFinished(() => exporter.close())
+  await using _canary = db.canary({ everyMs: 200 })
+  const lagSeconds = async () =>
+    Number(/^tidemark_region_lag_seconds\{.*region="eu",from="us".*\} (.+)$/m.exec(await register.metrics())?.[1])
+  const alter = (change: string) => regions.cluster('eu').query('primary', `ALTER SUBSCRIPTION from_us ${change}`)
+
+  await alter('DISABLE')
+  await expect.poll(lagSeconds).toBeGreaterThan(2)
+
+  await alter('ENABLE')
+  await expect.poll(lagSeconds).toBeLessThan(2)
+})
+
+test('the lag between regions is no longer shown after the canary has stopped', async () => {
+  const canary = db.canary()
+  await expect.poll(() => db.status()[0]!.regionLag).toMatchObject([{ from: 'us', reachable: true }])
+
+  await canary.stop()
+  expect(db.status()[0]).not.toHaveProperty('regionLag')
 })
