@@ -6,6 +6,8 @@ const through = (adapter: string, name: string) => rule(`with a store: false ${a
 const problem = (name: string) => ['test/http/request-problems.test.ts', name] as const
 const bound = (name: string) => ['test/http/cookie-bounds.long.test.ts', name] as const
 const expired = (name: string) => bound(`an expired cookie ${name}`)
+const login = (name: string) => rule(`a login store that reads before it writes ${name}`)
+const redirect = (name: string) => ['test/http/redirects.test.ts', name] as const
 const ANY_ORDER = bound('no order of requests, responses and expiry loses a write')
 const INNER = rule('an inner request of Fetch has the outer writes, and gives its own back')
 const NO_PRIMARY = rule('without a primary, only a GET that lacks its token reads from a replica')
@@ -26,7 +28,51 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
       'true',
       busyPage('a page of four reads does not wait, although it outlasts the lag'),
     ],
+    [
+      'pause-counts-as-reading',
+      'this.#countTime(MAX_PAUSE_MS)',
+      'this.#countTime()',
+      busyPage('a page of five reads does not wait because of pauses of 600 ms'),
+    ],
     ['export-waits', ' || streamsElsewhere', '', busyPage('no read waits while the primary streams rows to the request')],
+  ]),
+  ...mutantsOf('src/http/frameworks/login-store.ts', [
+    [
+      'touch-reads-replica',
+      'session.needs.beginWriteBack()\n  return',
+      'return',
+      login('with sessions reads the current row for a touch'),
+    ],
+    [
+      'save-reads-replica',
+      'session.needs.beginWriteBack()\n  session.run',
+      'session.run',
+      login('with sessions reads the current row for a save'),
+    ],
+  ]),
+  ...mutantsOf('src/http/frameworks/save-login.ts', [
+    ['end-reads-replica', 'ending.needs.beginWriteBack()', '', login('with sessions reads the current row for a logout')],
+    ['expiry-gets-no-token', '!isExpired(login)', 'true', login('does not bring back an expired login')],
+    [
+      'late-expiry-skips-wait',
+      'isExpired(login) ?',
+      'false ?',
+      ['test/http/login-touch.test.ts', 'the touch of /expire-late ends a login, and waits'],
+    ],
+  ]),
+  ...mutantsOf('src/http/response/redirect-token.ts', [
+    [
+      'redirect-forgets-read',
+      'isPrecaution: true',
+      'isPrecaution: false',
+      redirect('the page behind a 303 sees what the POST has found'),
+    ],
+    [
+      'redirect-drops-doubt',
+      'if (isPrecaution)',
+      'if (true)',
+      redirect('without a primary, the token of a redirect still protects an in-doubt commit'),
+    ],
   ]),
   ...mutantsOf('src/core/session/request-needs.ts', [
     [

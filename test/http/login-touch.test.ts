@@ -28,7 +28,9 @@ async function start(options: Partial<login.SessionOptions> = {}) {
   const app = express().use(audit, logins, audit, readYourWrites(db), (req, res) => {
     if (req.path === '/change') Object.assign(req.session, { name: 'ann' })
     if (req.path === '/logout') Object.assign(req, { session: null })
-    res.send('page')
+    if (req.path === '/expire-late') res.flushHeaders()
+    if (req.path.startsWith('/expire')) req.session.cookie.expires = new Date(0)
+    res.end('page')
   })
 
   const server = app.listen(0, '127.0.0.1')
@@ -55,6 +57,20 @@ test('only the touch of a login waits for no replica', async () => {
   expect(await writesOf('/change')).toContain('set waits')
   expect(await writesOf('/logout')).toContain('destroy waits')
   expect(store.touch).toBe(touch)
+})
+
+test.each(['/expire', '/expire-late'])('the touch of %s ends a login, and waits', async path => {
+  const { writesOf } = await start()
+  await writesOf('/')
+
+  expect((await writesOf(path)).filter(write => write.startsWith('touch'))).toEqual(['touch waits'])
+})
+
+test('no touch follows the save of a changed login', async () => {
+  const { writesOf } = await start()
+  await writesOf('/')
+
+  expect(await writesOf('/change')).toEqual(['set waits', 'audit waits', 'audit waits'])
 })
 
 test('with resave, the save of an unchanged login waits', async () => {

@@ -17,6 +17,7 @@ import { configOf, NEVER_STUCK, openDatabase, warm } from '../support/database.j
 import { describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
 import { closing, listening, type RunningApp, running } from './apps/app.js'
 import { fetchHandler, nodeHandler, RULES_APPS } from './apps/rules-apps.js'
+import { testLoginRules } from './login-rules.js'
 import { type Stage, testRequestRules } from './request-rules.js'
 
 const TABLE = 'create table rule_notes (id int)'
@@ -68,6 +69,8 @@ describeFlavor('mysql', 'Express', flavor => {
   }, MYSQL_START_MS)
   testRequestRules(() => stage, false)
 })
+
+describe('a login store that reads before it writes', () => testLoginRules(() => cluster))
 
 /** A database whose replica lacks the note `id`. */
 async function lagging(config = {}) {
