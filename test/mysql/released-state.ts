@@ -9,6 +9,7 @@ const ID = 'SELECT CONNECTION_ID()'
 
 export const RELEASE_SCHEMA = [
   'CREATE DATABASE `größe``.?`',
+  'CREATE PROCEDURE other.idle() DO 1',
   'CREATE PROCEDURE price_of(OUT price int) SET price = 42, @hidden = 1',
 ]
 
@@ -71,6 +72,16 @@ export function describeReleasedState(clusterOf: () => Cluster): void {
       await inCheckout(db, 'USE other', ID)
       expect(log).toEqual([expect.stringMatching(/USE costs a new login.*init_connect/)])
     })
+  })
+
+  test('a procedure of another database costs no USE', async () => {
+    const { db } = await alone()
+    const uses = () => clusterOf().query('primary', "SHOW GLOBAL STATUS LIKE 'Com_change_db'")
+    const before = await uses()
+
+    await inCheckout(db, 'CALL other.idle()', ID)
+    await inCheckout(db, ID)
+    expect(await uses()).toEqual(before)
   })
 
   describe.each([

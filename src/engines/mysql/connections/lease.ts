@@ -131,7 +131,9 @@ export class PooledLease implements Lease {
     for (const header of (Array.isArray(rows) ? rows : [rows]) as (ResultSetHeader | undefined)[]) {
       if (header?.serverStatus === undefined) continue
       this.#isUncommitted = (header.serverStatus & (IN_TRANSACTION | AUTOCOMMIT)) !== AUTOCOMMIT
-      if (header.stateChanges?.schema) this.#hasChangedDatabase = true
+      // A CALL of another database's procedure reports the unchanged database.
+      const database = header.stateChanges?.schema
+      if (database && database !== this.checked.row.db) this.#hasChangedDatabase = true
       if (header.insertId) this.#traces.hasId = true
       if (header.stateChanges?.trackStateChange) this.hasState = true
       const logs = header.stateChanges?.systemVariables.sql_log_bin
