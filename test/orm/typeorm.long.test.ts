@@ -312,11 +312,11 @@ describeEachEngine('tidemark/typeorm', servers => {
     expect(await warningsOf(create({ cache: true }), { guarantee: 'commit-wait' })).toEqual([])
   })
 
-  test('db.background.run() fills the query cache from the primary', async () => {
+  test('latest fills the query cache from a server that has every commit', async () => {
     const { source, db } = await attached({ cache: true })
     await source.queryResultCache!.synchronize()
 
-    const cached = () => db.background.run(() => source.manager.find(Here, { cache: true }))
+    const cached = () => db.withOptions({ guarantee: 'latest' }, () => source.manager.find(Here, { cache: true }))
     expect(await inSession(db, cached)).toEqual(ON_PRIMARY)
   })
 
