@@ -4,6 +4,7 @@ import type { SourceMutant } from './mutant.js'
 import { PLANNER_MUTANTS } from './planner.js'
 import { PROXY_MUTANTS } from './proxy.js'
 import { REQUEST_MUTANTS } from './requests.js'
+import { SESSION_CACHE_MUTANTS } from './session-cache.js'
 import { SWITCHOVER_MUTANTS } from './switchover.js'
 import { UNHEALTHY_REPLICA_MUTANTS } from './unhealthy-replicas.js'
 import { WITH_OPTIONS_MUTANTS } from './with-options.js'
@@ -15,6 +16,7 @@ export const MUTANTS: readonly SourceMutant[] = [
   ...PROXY_MUTANTS,
   ...REQUEST_MUTANTS,
   ...UNHEALTHY_REPLICA_MUTANTS,
+  ...SESSION_CACHE_MUTANTS,
   ...SWITCHOVER_MUTANTS,
   ...WITH_OPTIONS_MUTANTS,
 ]

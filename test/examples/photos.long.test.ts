@@ -43,6 +43,7 @@ describe.skipIf(chromiumMissing)('the photo app', () => {
 
   beforeEach(async () => {
     caption = `<b>Gulls</b> ${++photos}`
+    await page.context().clearCookies()
     await open('/albums/harbour')
     await page.getByLabel('Caption').fill(caption)
     await cluster.caughtUp()

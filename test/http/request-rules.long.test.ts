@@ -282,6 +282,8 @@ test('without a primary, only a GET that lacks its token reads from a replica', 
   await expect(read('POST', BEARER, { guarantee: 'read-your-writes' })).rejects.toMatchObject({ code: 'TIDEMARK_NOT_SERVED' })
   expect(await read('GET', BEARER)).toMatchObject({ found: false, rung: 'replica', guarantee: 'eventual' })
   expect(log).toContainEqual(expect.stringContaining('Its reads may be stale'))
+  const degraded = await tokenExchange(db)(new Headers(BEARER), { method: 'GET' }).handle(() => fetchHandler(db, `/?id=${id}`))
+  expect(degraded.headers.get('Tidemark-Freshness')).toBe('stale')
 
   const { session } = tokenExchange(db)(new Headers(), { method: 'POST' })
   await expect(session.query(`select id from rule_notes where id = ${id}`)).rejects.toThrow(/connect|ECONN/i)
@@ -307,5 +309,6 @@ test('a POST reports a lost write, by its token or by the token store', async ()
   for (const session of [withToken(), post({}, 'ann')]) {
     await expect(session.query(READ)).rejects.toMatchObject(LOST)
     expect((await session.query(READ)).rowCount).toBeGreaterThan(0)
+    expect(session.freshness).toBe('possibly-lost')
   }
 })

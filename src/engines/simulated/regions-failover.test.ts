@@ -18,6 +18,7 @@ test('a lost write of another region does not make a session forget a later writ
   const reporting = eu.session(after.token(), ANN)
   await read(reporting, 'b')
   expect(reporting.lastOutcome).toMatchObject({ possiblyLost: true })
+  expect(reporting.freshness).toBe('possibly-lost')
   replication['us to eu'].isPaused = false
   const next = eu.session(reporting.token(), ANN)
   expect(await read(next, 'b')).toBe('kept')

@@ -39,6 +39,7 @@ test.each(['read-your-writes', 'monotonic-reads'] as const)(
       for (let reads = 0; reads < 2; reads++) {
         expect(await read(session, 'photo')).toBe('new')
         expect(session.lastOutcome).toMatchObject(UNPROVEN)
+        expect(session.freshness).toBe('stale')
       }
       session = us.session(session.token(), { guarantee })
     }

@@ -199,6 +199,23 @@ describe('cached()', () => {
     expect(log).toContainEqual(expect.stringContaining('an instance of Promise cannot be copied'))
   })
 
+  test.each([
+    ['COMMIT', { id: 1 }],
+    ['ROLLBACK', 'loaded'],
+  ])('follows the %s of a transaction with deferBegin', async (end, expected) => {
+    const deferring = await warm(await openDatabase(cluster, { deferBegin: true, ladder: LASTING }), NAME, [1])
+    onTestFinished(() => deferring.close())
+    const session = deferring.session()
+    const client = await session.pool.connect()
+    onTestFinished(() => client.release())
+
+    for (const sql of ['BEGIN', 'SELECT name FROM profiles', TOUCH]) await client.query(sql)
+    session.put('key', { id: 1 })
+    await client.query(end)
+
+    expect(await cachedOf(session)).toEqual(expected)
+  })
+
   test('rejects a missing loader, even if it has the value', async () => {
     await expect((await authorWho({ id: 1 })).cached('key')).rejects.toMatchObject({ code: 'TIDEMARK_CONFIGURATION' })
   })
