@@ -122,11 +122,27 @@ describe('the page', () => {
     }
 
     expect(await postAndLook()).toBe('db-1')
-    expect((await scoreOf('commit wait')).writeP50Ms).toBeGreaterThan(0)
 
     await settings({ lagMs: '0' })
     await until(async () => (await postAndLook()) !== 'db-1', 'a replica serves', POLL.timeout)
     expect(await scoreOf('commit wait')).toMatchObject({ writes: posts, violations: 0 })
+  })
+
+  test('shows a median only from the third value on', async () => {
+    await settings({ policy: 'primary', reset: '1' })
+    const author = new Browser(url, NO_SIGNAL)
+    const medians: (number | null)[] = []
+    for (const caption of ['One', 'Two', 'Three']) {
+      await author.post('/photos', { caption })
+      medians.push((await scoreOf('primary')).writeP50Ms)
+    }
+    expect(medians).toEqual([null, null, expect.any(Number)])
+  })
+
+  test.each(['sessions', 'commit-wait'])('links to the dashboard of its cluster with %s', async name => {
+    const visitor = new Browser(url, NO_SIGNAL)
+    expect(await visitor.get('/')).toContain(`href="/dashboard/${name}/"`)
+    expect(await visitor.get(`/dashboard/${name}/`)).toContain('Topology')
   })
 
   test('a photo posted under one policy is not held against another', async () => {

@@ -118,6 +118,34 @@ describe.skipIf(chromiumMissing !== undefined)(`the page in Chromium${title}`, {
     expect(wrong).toEqual([])
   })
 
+  test('while replication to a region is stopped, its lag shows and the traveller keeps her photo', async () => {
+    await open()
+    await page.getByRole('button', { name: 'Stop replication to Singapore' }).click()
+    await page.getByRole('status').filter({ hasText: 'Replication to Singapore has stopped' }).waitFor()
+    await page.locator('[data-region=ap] .region-lag.late').waitFor()
+
+    await page.getByLabel('Frankfurt', { exact: true }).check()
+    await page.getByLabel('Caption').fill('Calm')
+    await page.getByRole('button', { name: 'Post and travel' }).click()
+    await feed('eu').filter({ hasText: 'Calm' }).waitFor()
+    // The first read in a distant region has a time limit for opening its connections.
+    const profile = () => page.evaluate(`fetch('/tidemark/me?in=ap').then(response => response.text())`)
+    await expect.poll(profile).toMatch(/Your photo is here.*served by <b>(Frankfurt|Virginia)/)
+    expect(await feed('ap').innerText()).not.toContain('Calm')
+
+    await page.getByRole('button', { name: 'Resume replication to Singapore' }).click()
+    await feed('ap').filter({ hasText: 'Calm' }).waitFor()
+  })
+
+  test("links to each region's dashboard, which shows the lag from the others", async () => {
+    await open()
+    const [dashboard] = await Promise.all([
+      page.context().waitForEvent('page'),
+      page.getByRole('link', { name: 'Virginia' }).click(),
+    ])
+    for (const region of ['eu', 'ap']) await dashboard.getByText(`replication lag from region ${region}`).waitFor()
+  })
+
   test('an unplugged region keeps its photos, Tidemark says so, and they arrive later', async () => {
     await open()
     await page.getByLabel('Frankfurt', { exact: true }).check()

@@ -1,8 +1,10 @@
 import { randomBytes } from 'node:crypto'
 import type { PresetName } from '../../core/routing/presets.js'
+import type { Dashboard } from '../../dashboard/dashboard.js'
 import type { Cluster } from '../../testing/index.js'
 import type { ToolDatabase, ToolEngine } from '../../verify/engines/tool-engine.js'
 import { COMMIT_WAIT_CONFIG, commitWaitPolicy, isAboutMixedModes } from './commit-wait-policy.js'
+import { dashboardOf } from './demo-dashboard.js'
 import { type DemoEngine, demoEngine } from './demo-engine.js'
 import { Failover, type FailoverState } from './failover.js'
 import { anyReplica, type NamedPool, onlyPrimary, type Policy, type Roles } from './policies.js'
@@ -31,6 +33,7 @@ export class Backend {
   readonly #cluster: Cluster
   readonly #tidemark: TidemarkPolicy
   readonly #withCommitWait: ToolDatabase
+  readonly #commitWaitDashboard: Dashboard
   readonly #failover: Failover
   readonly #pools: readonly NamedPool[]
   #lagMs: number
@@ -65,6 +68,7 @@ export class Backend {
     this.#cluster = cluster
     this.#tidemark = policy
     this.#withCommitWait = withCommitWait
+    this.#commitWaitDashboard = dashboardOf(withCommitWait)
     this.#failover = new Failover(cluster, node => cluster.lag(node, this.#lagMs))
     this.#lagMs = lagMs
     this.nodes = cluster.nodes.map(node => serverName(cluster, node))
@@ -88,6 +92,13 @@ export class Backend {
 
   get failover(): FailoverState {
     return this.#failover.state
+  }
+
+  get dashboards(): ReadonlyMap<string, Dashboard> {
+    return new Map([
+      ['sessions', this.#tidemark.dashboard],
+      ['commit-wait', this.#commitWaitDashboard],
+    ])
   }
 
   get preset(): PresetName {
@@ -124,6 +135,7 @@ export class Backend {
   async close(): Promise<void> {
     await this.#applyingLag?.catch(() => {})
     await this.#failover.ended
+    this.#commitWaitDashboard.close()
     await Promise.all([this.#tidemark.close(), this.#withCommitWait.close()])
     await Promise.all(this.#pools.map(({ pool }) => pool.end()))
     await this.#cluster.close()

@@ -1,5 +1,6 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Backend } from './backend.js'
+import { dashboardHandler } from './demo-dashboard.js'
 import { pageFile } from './page-file.js'
 import type { DemoState } from './pages.js'
 import { demoPage } from './pages.js'
@@ -42,7 +43,10 @@ export class DemoServer {
     ])
     const listeners = new Map(backend.policies.map(policy => [policy, this.#photoListener(policy)]))
     this.#web = new WebServer({
-      handlerFor: route => (Object.hasOwn(photoRoutes, route) ? listeners.get(this.#policy) : routes.get(route)),
+      handlerFor: route =>
+        Object.hasOwn(photoRoutes, route)
+          ? listeners.get(this.#policy)
+          : (routes.get(route) ?? dashboardHandler(route, backend.dashboards)),
       state: () => this.state,
       onError,
     })

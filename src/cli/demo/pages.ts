@@ -1,6 +1,7 @@
 import { SESSION_CACHE } from '../../core/routing/outcome-of.js'
 import type { PresetName } from '../../core/routing/presets.js'
 import { duration } from '../format.js'
+import { dashboardLinks } from './demo-dashboard.js'
 import type { FailoverState } from './failover.js'
 import { type Html, html } from './html.js'
 import { photoPicture } from './photo-picture.js'
@@ -64,6 +65,7 @@ export function demoPage({ policy, lagMs, preset, nodes, primary, down, failover
   <h1>Tidemark</h1>
   <p>One primary and <output id="replicas">${replicas(nodes.filter(node => node !== primary && !down.includes(node)).length)}</output>:
   every write <strong>shows <output id="lag-text">${lagText(lagMs)}</output> late on a replica</strong>. Change the lag, and see what each policy costs.</p>
+  ${dashboardLinks({ sessions: 'sessions', 'commit-wait': 'commit wait' })}
 </header>
 <form id="controls" class="controls">
   <label class="lag">Replicas lag by <input type="range" name="lag" autocomplete="off" min="0" max="${stops.length - 1}" value="${stops.indexOf(lagMs)}" data-stops="${stops.join()}">

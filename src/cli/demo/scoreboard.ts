@@ -34,10 +34,10 @@ export interface Score<Name extends string = string> {
   readonly localReads: number
   /** Reads of people who have not posted, served by a node in their own region. */
   readonly localFollowerReads: number
-  /** The median time of the newest {@link LATENCIES} reads (`p99Ms`: the 99th percentile). `null` before the first read. */
+  /** The median time of the newest {@link LATENCIES} reads (`p99Ms`: the 99th percentile). `null` before the third read. */
   readonly p50Ms: number | null
   readonly p99Ms: number | null
-  /** The median time of the newest {@link LATENCIES} writes. `null` before the first write. */
+  /** The median time of the newest {@link LATENCIES} writes. `null` before the third write. */
   readonly writeP50Ms: number | null
   /** Reads that the current primary served. */
   readonly primaryReads: number
@@ -48,6 +48,8 @@ export interface Score<Name extends string = string> {
 }
 
 const LATENCIES = 4_096
+/** With fewer values, the median may be the first request, which has to open a connection. */
+const MIN_LATENCIES = 3
 
 /** Counts reads, writes and failures for each policy. */
 export class Scoreboard<Name extends string = string> {
@@ -142,5 +144,5 @@ class Tally {
 /** The percentile by nearest rank. */
 function percentile(sorted: readonly number[], percent: number): number | null {
   const value = sorted[Math.ceil((sorted.length * percent) / 100) - 1]
-  return value === undefined ? null : Math.round(value * 100) / 100
+  return value === undefined || sorted.length < MIN_LATENCIES ? null : Math.round(value * 100) / 100
 }

@@ -4,8 +4,10 @@
  */
 import type { RequestListener } from 'node:http'
 import type { PresetName } from '../../core/routing/presets.js'
+import type { Dashboard } from '../../dashboard/dashboard.js'
 import { readYourWrites, sessionOf } from '../../http/node.js'
 import type { ToolDatabase } from '../../verify/engines/tool-engine.js'
+import { dashboardOf } from './demo-dashboard.js'
 import { type Policy, rowsIn, type StoreHandler } from './policies.js'
 import { visitorOf } from './visitor.js'
 
@@ -29,6 +31,10 @@ export class TidemarkPolicy implements Policy {
 
   get preset(): PresetName {
     return this.#current.preset
+  }
+
+  get dashboard(): Dashboard {
+    return this.#current.dashboard
   }
 
   /**
@@ -80,6 +86,7 @@ export function throughTidemark(db: ToolDatabase): (handler: StoreHandler) => Re
 
 class OpenedPreset {
   readonly preset: PresetName
+  readonly dashboard: Dashboard
   readonly #db: ToolDatabase
   readonly #handled: (handler: StoreHandler) => RequestListener
   #requests = 0
@@ -87,6 +94,7 @@ class OpenedPreset {
 
   constructor(preset: PresetName, db: ToolDatabase) {
     this.preset = preset
+    this.dashboard = dashboardOf(db)
     this.#db = db
     this.#handled = throughTidemark(db)
   }
@@ -105,6 +113,7 @@ class OpenedPreset {
   }
 
   async close(): Promise<void> {
+    this.dashboard.close()
     // This wait ends, since each statement has a time-out.
     if (this.#requests > 0) await new Promise<void>(resolve => (this.#onIdle = resolve))
     await this.#db.close()

@@ -8,6 +8,8 @@ const CITIES = Object.fromEntries(
 )
 const STEP_MS = 2500
 const FEED_EVERY_MS = 300
+/** The default objective of the error budget. */
+const LAG_LIMIT_MS = 1000
 const regions = Object.keys(CITIES)
 const auto = find('#auto')
 const whereabouts = () => find('[name=region]:checked').value
@@ -80,24 +82,52 @@ find('#post').addEventListener('submit', event => {
   else postAndTravel(field.value)
   field.value = ''
 })
-for (const button of document.querySelectorAll('[data-plug]')) {
-  const { region } = button.closest('[data-region]').dataset
-  button.addEventListener('click', () => {
-    fetch('/plug', { method: 'POST', body: new URLSearchParams({ region, plug: button.dataset.plug }) })
-  })
+for (const control of ['plug', 'replication']) {
+  for (const button of document.querySelectorAll(`[data-${control}]`)) {
+    const { region } = button.closest('[data-region]').dataset
+    button.addEventListener('click', () => {
+      fetch(`/${control}`, { method: 'POST', body: new URLSearchParams({ region, [control]: button.dataset[control] }) })
+    })
+  }
 }
 
-function showState({ unplugged, scores }) {
+const citiesOf = some => new Intl.ListFormat('en').format(some.map(region => CITIES[region]))
+
+/** A screen reader announces every change, so the same text is not set again. */
+function announce(target, text) {
+  if (target.textContent !== text) target.textContent = text
+  target.hidden = text === ''
+}
+
+function showReplication(region, isStopped, { lagMs }) {
+  const button = find(`.followers [data-region=${region}] [data-replication]`)
+  button.dataset.replication = isStopped ? 'resume' : 'stop'
+  button.textContent = isStopped ? 'Resume replication' : 'Stop replication'
+  button.ariaLabel = `${button.textContent} to ${CITIES[region]}`
+
+  const lag = find(`.followers [data-region=${region}] [data-value=lag]`)
+  lag.textContent = lagMs === null ? 'Measuring the lag…' : `${(lagMs / 1000).toFixed(1)} s behind the others`
+  lag.classList.toggle('late', lagMs > LAG_LIMIT_MS)
+}
+
+function alertOf(region, { lagMs, alertsFrom }) {
+  if (alertsFrom.length === 0) return []
+  const state = lagMs > LAG_LIMIT_MS ? 'is lagging' : 'has caught up, so the alert ends within 30 seconds'
+  return `Alert in ${CITIES[region]}: replication from ${citiesOf(alertsFrom)} ${state}.`
+}
+
+function showState({ unplugged, stopped, health, scores }) {
   for (const score of scores) {
     const set = showCounts(find(`[data-policy=${score.name}]`), score)
     set('share', score.reads === 0 ? '' : `${Math.round((100 * score.localReads) / score.reads)}% local`)
   }
   for (const region of regions) {
     const isCut = unplugged.includes(region)
-    const button = find(`.followers [data-region=${region}] button`)
+    const button = find(`.followers [data-region=${region}] [data-plug]`)
     button.dataset.plug = isCut ? 'in' : 'out'
     button.textContent = (isCut ? 'Plug in ' : 'Unplug ') + CITIES[region]
-    find(`.city[data-region=${region}]`).classList.toggle('cut', isCut)
+    find(`.city[data-region=${region}]`).classList.toggle('cut', isCut || stopped.includes(region))
+    showReplication(region, stopped.includes(region), health[region])
   }
   for (const part of document.querySelectorAll('.map [data-ends]')) {
     part.classList.toggle(
@@ -105,8 +135,14 @@ function showState({ unplugged, scores }) {
       part.dataset.ends.split(' ').some(region => unplugged.includes(region)),
     )
   }
-  const story = storyOf(unplugged.map(region => CITIES[region]))
-  if (find('#story').textContent !== story) find('#story').textContent = story
+
+  const isOnlyStopped = stopped.length > 0 && unplugged.length === 0
+  announce(find('#story'), isOnlyStopped ? storyOfStop(stopped) : storyOf(unplugged.map(region => CITIES[region])))
+  announce(find('#alert'), regions.flatMap(region => alertOf(region, health[region])).join(' '))
+}
+
+function storyOfStop(stopped) {
+  return `Replication to ${citiesOf(stopped)} has stopped, so followers there miss new photos. The author reads from a region that has all of hers. The alert fires after 30 seconds of lag.`
 }
 
 function storyOf(cities) {

@@ -9,6 +9,7 @@ import type { RegionAddresses } from '../../../testing/index.js'
 import { type NamedPool, type Policy, plain } from '../policies.js'
 import { throughTidemark } from '../tidemark-policy.js'
 import { HOME, PLACES, REGIONS, type Region } from './places.js'
+import { RegionMonitoring } from './region-monitoring.js'
 
 /** The names of the policies (ways to choose a server), in the order of the page. The page's URLs contain them. */
 export const POLICIES = ['nearest-replica', 'home-region', 'tidemark'] as const
@@ -30,23 +31,29 @@ export interface RegionOptions {
 
 /** The application's policies (ways to choose the server for a read) in one region, with their database connections. */
 export class RegionPolicies {
+  readonly monitoring: RegionMonitoring
   readonly #db: Tidemark
   readonly #pools: readonly NamedPool[]
   readonly #policies: readonly Policy<PolicyName>[]
 
   static async open({ region, addresses, secret, driver, onWarning }: RegionOptions): Promise<RegionPolicies> {
     const db = await tidemark({
+      // Databases of one name would share their statistics.
+      name: PLACES[region].city,
       waitForCatalog: true,
       region,
       regions: Object.fromEntries(REGIONS.map(each => [each, named(each, addresses[each]!)])),
       secret,
-      logger: { warn: message => onWarning(`${PLACES[region].city}: ${message}`) },
+      // Like the other policies, Tidemark keeps its connections to distant servers.
+      pool: { idleTimeoutMillis: 0 },
+      logger: { warn: onWarning },
     })
     return new RegionPolicies(db, driver, region, addresses)
   }
 
   private constructor(db: Tidemark, driver: Driver, region: Region, addresses: Addresses) {
     this.#db = db
+    this.monitoring = new RegionMonitoring(db)
     const near = named(region, addresses[region]!)
     const [primary, replica, home] = [near.primary, near.replicas[0]!, named(HOME, addresses[HOME]!).primary].map(
       ({ name, url }): NamedPool => ({ node: name, pool: openPool(driver, url) }),
@@ -72,6 +79,7 @@ export class RegionPolicies {
   }
 
   async close(): Promise<void> {
+    this.monitoring.close()
     await Promise.all([this.#db.close(), ...this.#pools.map(({ pool }) => pool.end())])
   }
 }

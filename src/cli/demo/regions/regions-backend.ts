@@ -1,4 +1,5 @@
 import { randomBytes } from 'node:crypto'
+import type { Dashboard } from '../../../dashboard/dashboard.js'
 import { loadDriver } from '../../../engines/postgres/driver/driver.js'
 import { CREATE_REGION_TABLE } from '../../../engines/postgres/regions/region-table.js'
 import { type Regions, startRegions } from '../../../testing/index.js'
@@ -6,6 +7,7 @@ import type { StartOptions } from '../demo.js'
 import type { Policy } from '../policies.js'
 import { CONVERGE_SQL } from './converge-sql.js'
 import { REGIONS, type Region, ROUND_TRIPS } from './places.js'
+import type { RegionHealth } from './region-monitoring.js'
 import { POLICIES, type PolicyName, RegionPolicies } from './region-policies.js'
 
 /**
@@ -16,6 +18,7 @@ export class RegionsBackend {
   readonly #regions: Regions
   readonly #applications: ReadonlyMap<Region, RegionPolicies>
   readonly #unplugged = new Set<Region>()
+  readonly #stopped = new Set<Region>()
 
   /** Starts the servers and applications. If the start fails, it removes everything again, and rejects. */
   static async start({ signal, onWarning }: Pick<StartOptions, 'signal' | 'onWarning'>): Promise<RegionsBackend> {
@@ -49,6 +52,31 @@ export class RegionsBackend {
 
   policy(region: Region, name: PolicyName): Policy<PolicyName> {
     return this.#applications.get(region)!.policy(name)
+  }
+
+  get dashboards(): ReadonlyMap<string, Dashboard> {
+    return new Map([...this.#applications].map(([region, { monitoring }]) => [region, monitoring.dashboard]))
+  }
+
+  /** By region. */
+  get health(): Readonly<Record<string, RegionHealth>> {
+    return Object.fromEntries([...this.#applications].map(([region, { monitoring }]) => [region, monitoring.health]))
+  }
+
+  /** The regions that apply no writes of the others. */
+  get stopped(): readonly Region[] {
+    return [...this.#stopped]
+  }
+
+  /** Stops or resumes a region's subscriptions. Its servers stay reachable, and its own writes still replicate. */
+  async setReplication(region: Region, isRunning: boolean): Promise<void> {
+    const cluster = this.#regions.cluster(region)
+    for (const other of REGIONS.filter(each => each !== region)) {
+      await cluster.query(cluster.primary, `alter subscription from_${other} ${isRunning ? 'enable' : 'disable'}`)
+    }
+
+    if (isRunning) this.#stopped.delete(region)
+    else this.#stopped.add(region)
   }
 
   /** The regions that are cut off from all others. */

@@ -1,8 +1,10 @@
+import { dashboardLinks } from '../demo-dashboard.js'
 import { type Html, html } from '../html.js'
 import { page } from '../pages.js'
 import type { Score } from '../scoreboard.js'
 import { MAX_CAPTION_LENGTH } from '../visitor.js'
 import { HOME, PLACES, REGIONS, type Region, ROUND_TRIPS } from './places.js'
+import type { RegionHealth } from './region-monitoring.js'
 import type { PolicyName } from './region-policies.js'
 import { HEIGHT, landPath, pointOf, routeBetween, WIDTH } from './world.js'
 
@@ -33,6 +35,7 @@ export function regionsPage({ scores }: RegionsState): Html {
 <header class="top">
   <h1>Tidemark</h1>
   <p>Three regions take writes, and send them to each other. The author posts a photo and travels. <strong>Is her photo there when she arrives?</strong></p>
+  ${dashboardLinks(Object.fromEntries(REGIONS.map(region => [region, PLACES[region].city])))}
 </header>
 <main class="regions">
   <section class="map">${map()}</section>
@@ -65,7 +68,8 @@ function map(): Html {
     <input type="radio" name="region" value="${region}" autocomplete="off"${region === HOME ? html` checked` : ''}> ${PLACES[region].city}</label>`,
   )}
 </fieldset></div>
-<p id="story" role="status"></p>`
+<p id="story" role="status"></p>
+<p id="alert" class="verdict bad" role="alert" hidden></p>`
 }
 
 function city(region: Region): Html {
@@ -77,8 +81,10 @@ function followerCard(region: Region): Html {
   const { city } = PLACES[region]
   return html`<section class="panel" data-region="${region}">
   <h2>${city} <small data-value="delay">A follower there reads the feed</small></h2>
-  <div data-feed></div>
+  <p class="region-lag" data-value="lag"></p>
+  <button type="button" data-replication="stop">Stop replication</button>
   <button type="button" data-plug="out">Unplug ${city}</button>
+  <div data-feed></div>
 </section>`
 }
 
@@ -97,5 +103,8 @@ function policyCard(name: PolicyName): Html {
 export interface RegionsState {
   /** The regions that are cut off from all others. */
   readonly unplugged: readonly Region[]
+  /** The regions that apply no writes of the others. */
+  readonly stopped: readonly Region[]
+  readonly health: Readonly<Record<string, RegionHealth>>
   readonly scores: readonly Score<PolicyName>[]
 }

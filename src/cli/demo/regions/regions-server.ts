@@ -1,4 +1,5 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
+import { dashboardHandler } from '../demo-dashboard.js'
 import { pageFile } from '../page-file.js'
 import { type PhotoAppContext, photoRoutes, type Route } from '../photo-app.js'
 import { readForm, send, sendHtml, sendText } from '../respond.js'
@@ -40,13 +41,15 @@ export class RegionsServer {
       ['GET /app.js', (_, res) => send(res, 200, 'text/javascript', pageFile('regions.js'))],
       ['GET /map.css', (_, res) => send(res, 200, 'text/css', pageFile('map.css') + cityStyles())],
       ['POST /plug', (req, res) => this.#plug(req, res)],
+      ['POST /replication', (req, res) => this.#setReplication(req, res)],
     ])
     for (const policy of POLICIES) {
       for (const [route, handle] of Object.entries({ ...photoRoutes, 'POST /caption': changeCaption })) {
         routes.set(route.replace('/', `/${policy}/`), (req, res) => this.#inRegion(req, res, policy, handle))
       }
     }
-    this.#web = new WebServer({ handlerFor: route => routes.get(route), state: () => this.state, onError })
+    const handlerFor = (route: string) => routes.get(route) ?? dashboardHandler(route, backend.dashboards)
+    this.#web = new WebServer({ handlerFor, state: () => this.state, onError })
   }
 
   get url(): string {
@@ -54,7 +57,8 @@ export class RegionsServer {
   }
 
   get state(): RegionsState {
-    return { unplugged: this.#backend.unplugged, scores: this.scoreboard.scores() }
+    const { unplugged, stopped, health } = this.#backend
+    return { unplugged, stopped, health, scores: this.scoreboard.scores() }
   }
 
   close(): Promise<void> {
@@ -76,6 +80,18 @@ export class RegionsServer {
     }
     const listener = this.#backend.policy(region, policy).listener((...request) => handle(...request, context))
     return listener(req, res)
+  }
+
+  async #setReplication(req: IncomingMessage, res: ServerResponse): Promise<void> {
+    const form = await readForm(req)
+    const region = regionNamed(form.get('region'))
+    const action = form.get('replication')
+    if (region === undefined || (action !== 'stop' && action !== 'resume')) {
+      return sendText(res, 400, `Expected region (${REGIONS.join(', ')}) and replication (stop, resume).`)
+    }
+
+    await this.#backend.setReplication(region, action === 'resume')
+    this.#web.sendState(res)
   }
 
   async #plug(req: IncomingMessage, res: ServerResponse): Promise<void> {

@@ -1,0 +1,24 @@
+/** Serves the real dashboard of each of a demo's databases, under `/dashboard/<name>/`. */
+import { type Dashboard, dashboard, type ShownDatabase } from '../../dashboard/dashboard.js'
+import { toNodeListener } from '../../dashboard/node-listener.js'
+import type { ToolDatabase } from '../../verify/engines/tool-engine.js'
+import { type Html, html } from './html.js'
+import type { Handler } from './web-server.js'
+
+/** Every engine opens a complete database. `ToolDatabase` only names the members that `tidemark verify` uses. */
+export function dashboardOf(db: ToolDatabase): Dashboard {
+  return dashboard(db as ToolDatabase & ShownDatabase)
+}
+
+/** The handler for a route such as `GET /dashboard/eu/app.js`. `undefined`: the route belongs to no dashboard. */
+export function dashboardHandler(route: string, dashboards: ReadonlyMap<string, Dashboard>): Handler | undefined {
+  const [, name = ''] = /^\w+ \/dashboard\/([^/]+)/.exec(route) ?? []
+  const page = dashboards.get(name)
+  return page && toNodeListener(page)
+}
+
+/** `titles`: the text of each link, by the name in its path. */
+export function dashboardLinks(titles: Readonly<Record<string, string>>): Html {
+  const links = Object.entries(titles).map(([name, title]) => html` <a href="/dashboard/${name}/" target="_blank">${title}</a>`)
+  return html`<nav aria-label="Dashboards">Dashboard:${links}</nav>`
+}
