@@ -13,7 +13,8 @@ import type { QueryRunner } from './internals.js'
 /** These go to the primary anyway, so their text stays as it is. */
 const WRITE = /^\s*(?:insert|update|delete|create|alter|drop)\b/i
 
-const attached = new WeakMap<QueryRunner, AttachedRunner>()
+/** Not a `WeakMap`, whose values survive minor collections: each runner and its last rows would reach the old generation. */
+const ATTACHED = Symbol('the attached runner')
 
 export class AttachedRunner {
   /** When the runner's reads stay on the primary. Set it before the runner connects. */
@@ -25,12 +26,12 @@ export class AttachedRunner {
 
   /** A test library may return the same runner for every query. */
   static of(runner: QueryRunner): AttachedRunner {
-    return attached.get(runner) ?? new AttachedRunner(runner)
+    return Object.hasOwn(runner, ATTACHED) ? Reflect.get(runner, ATTACHED) : new AttachedRunner(runner)
   }
 
   private constructor(runner: QueryRunner) {
     this.#runner = runner
-    attached.set(runner, this)
+    Reflect.defineProperty(runner, ATTACHED, { value: this })
 
     // An application's test may have replaced `createQueryRunner()` with a stub, whose runner has only some methods.
     if (!runner.connect || !runner.query || !runner.stream) return
