@@ -19,16 +19,14 @@ import { type Application, takeTurn } from './turn.js'
 const MODES: readonly Mode[] = ['sessions', 'commit wait']
 /** Leaves at least half of two cores idle. */
 const RATE = 20
-const FULL = { warmUp: 3_000, rounds: 5 }
-const QUICK = { warmUp: 0, rounds: 1 }
+const ROUNDS = 5
+/** A slow machine stops early, so that a run takes about ten minutes. */
+const WARM_UP = { requests: 4_000, step: 200, limitMs: 210_000 }
 
 type Running = Application & Variant
-type Plan = Pick<Result, 'rate' | 'rounds' | 'warmUp'>
 
 export async function run(options: Options): Promise<Report> {
-  const { quick, progress, rate = RATE } = options
-  const { warmUp, rounds } = quick ? QUICK : FULL
-  const plan = { rate, warmUp, rounds: options.rounds ?? rounds }
+  const { quick, progress, rate = RATE, rounds = quick ? 1 : ROUNDS } = options
   const { build, other } = installBuilds(options)
   const variants: Variant[] = [{ mode: PLAIN, build }, ...variantsOf(MODES, build, other)]
 
@@ -36,9 +34,13 @@ export async function run(options: Options): Promise<Report> {
   return withServers(async servers => {
     const accounts = await prepare(servers, build)
     await servers.cluster.lag(REPLICA, LAGS_MS.low)
-    const series = await withAll(servers, accounts, variants, all => measure(all, plan, progress))
+    const measured = await withAll(servers, accounts, variants, async all => {
+      progress('warming up')
+      const warmUp = quick ? 0 : await warmUpAll(all, rate)
+      return { warmUp, series: await measure(all, rate, rounds, progress) }
+    })
 
-    const result: Result = { machine: await machineOf(servers, build), unleash: UNLEASH_VERSION, ...plan, series }
+    const result: Result = { machine: await machineOf(servers, build), unleash: UNLEASH_VERSION, rate, rounds, ...measured }
     return { result, table: tables(result) }
   })
 }
@@ -60,24 +62,28 @@ async function withAll<T>(
   })
 }
 
-async function measure(
-  all: readonly Running[],
-  { rate, rounds, warmUp }: Plan,
-  progress: Options['progress'],
-): Promise<Series[]> {
-  let seed = 1
-  progress('warming up')
-  await Promise.all(all.map(({ mix }) => new Load(mix, warmUp, seed).flatOut()))
+/** Resolves to the number of requests that each process has served at full speed. */
+async function warmUpAll(all: readonly Running[], rate: number): Promise<number> {
+  const endsAt = performance.now() + WARM_UP.limitMs
+  let sent = 0
+  while (sent < WARM_UP.requests && performance.now() < endsAt) {
+    sent += WARM_UP.step
+    await Promise.all(all.map(({ mix }) => new Load(mix, WARM_UP.step, sent).flatOut()))
+  }
   await Promise.all(all.map(({ deployment }) => deployment.flush()))
-  // The warmup has overloaded the replica, and routing needs a moment to return to normal.
-  if (warmUp > 0) for (const running of all) await takeTurn(running, rate, seed)
 
+  // The replica has been overloaded, and routing needs a moment to return to normal.
+  for (const running of all) await takeTurn(running, rate, sent)
+  return sent
+}
+
+async function measure(all: readonly Running[], rate: number, rounds: number, progress: Options['progress']): Promise<Series[]> {
   // The order is fixed, so that each process pauses equally long, and for less than its pool's idle timeout.
   const samples = new Map<Running, Sample[]>(all.map(running => [running, []]))
   for (let round = 1; round <= rounds; round++) {
     progress(`round ${round} of ${rounds}`)
     for (let turn = 0; turn < TURNS_PER_ROUND; turn++) {
-      seed++
+      const seed = round * TURNS_PER_ROUND + turn
       for (const [running, own] of samples) own.push({ round, ...(await takeTurn(running, rate, seed)) })
     }
   }
