@@ -241,6 +241,7 @@ export function noteOutcome(noted: Noted, outcome: Outcome | undefined, strategy
   if (outcome === undefined) return
   noted.achieved = outcome.guarantee
   noted.path = outcome.rung
+  if (outcome.rung === 'quorum(majority)') noted.byQuorum = true
   if (outcome.node === SESSION_CACHE) noted.fromOwnCache = true
   if (outcome.possiblyLost) noted.reportsLoss = true
   // Judge by the plan, not by the code under test. No preset allows a weaker guarantee.

@@ -110,7 +110,15 @@ function weightsOf({
 }: World): Record<
   Exclude<
     Fault['name'],
-    'lose-tail' | 'stuck-replicas' | 'store-cut' | 'overload' | 'stop-process' | 'unlist' | 'lose-entry' | 'authority-fails'
+    | 'lose-tail'
+    | 'stuck-replicas'
+    | 'unseen-failover'
+    | 'store-cut'
+    | 'overload'
+    | 'stop-process'
+    | 'unlist'
+    | 'lose-entry'
+    | 'authority-fails'
   >,
   number
 > {

@@ -44,7 +44,7 @@ export function drawSchedule(seed: number, ops: number): Schedule {
 }
 
 /** Draws requests in episodes: a user writes, and then reads, from the same or another device, at once or later. */
-class RequestDrawer {
+export class RequestDrawer {
   readonly #random: Random
   readonly #world: World
   readonly #steps: RequestStep[] = []

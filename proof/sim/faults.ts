@@ -4,6 +4,7 @@
  */
 import type { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
 import { changeMembers, unlist } from './membership.js'
+import { unseenFailover } from './quorum-outage.js'
 import { isNumbered } from './reused-numbers.js'
 import { hasLostCommit, rebuildStandbys, tidyRoles } from './roles.js'
 import type { Fault, Target } from './schedule.js'
@@ -110,6 +111,9 @@ export async function applyFault(fault: Fault, world: SimWorld): Promise<void> {
       return rebuild(node!, fault, world, happens)
     case 'failover':
       return failover(fault, world, happens)
+    case 'unseen-failover':
+      happens(router!.id)
+      return unseenFailover(fault, world)
     case 'stray':
       return stray(fault, world, happens)
     case 'split':

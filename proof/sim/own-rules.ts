@@ -74,12 +74,12 @@ export function checkOperations(facts: Facts, quorums: boolean, violations: Viol
       const words = `${OWN_RULES['pins-hold']}; but the pin had ended for operation ${read.id} while ${read.unpinnedBehind.join()} lacked a write`
       violations.add('pins-hold', words, [read.id])
     }
+    if (quorums && read.path === 'quorum(majority)')
+      expect('quorums-meet', acknowledged, ({ by }) => by.error === undefined && !by.outside)
     if (read.achieved === 'eventual') continue
     if (read.tokenless) expect('known-user-without-token', acknowledged, ({ by }) => by.user === read.user)
     // Only the device that got the error knows of the doubt. A store cannot keep it, since the write has no known position.
     expect('doubt-settled', doubted, ({ by }) => by.device === read.device)
-    if (quorums && read.path === 'quorum(majority)')
-      expect('quorums-meet', acknowledged, ({ by }) => by.error === undefined && !by.outside)
   }
 }
 

@@ -23,6 +23,8 @@ export interface Noted {
   mayDegrade?: boolean
   reportsLoss?: boolean
   fromOwnCache?: boolean
+  /** Unlike `path`, this is also set if the shared cache has loaded the value. */
+  byQuorum?: boolean
   seenAfterMs?: number
   /** The values that a write which has failed has told its caller of. */
   met?: readonly WrittenValue[]
@@ -93,6 +95,7 @@ const UNRECORDED: ReadonlySet<keyof Noted> = new Set([
   'unstored',
   'unmarked',
   'lacksFloor',
+  'byQuorum',
   'mixes',
   'served',
   'primaries',

@@ -116,6 +116,7 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
     if (arrived.tokenless && user !== undefined && !world.joinsDevices && start === arrived.sentAt) each.tokenless = true
     noted.push(each)
     const { unmarkedWrites } = world
+    const wasUncertain = session.history.uncertain
     underWay.push(
       act(plan, each, context).then(() => {
         if (isUnaided) each.unaided = true
@@ -123,6 +124,7 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
           each.unstored = true
           each.unmarked = world.unmarkedWrites > unmarkedWrites
         }
+        if (lackedPrimary && each.byQuorum) noteQuorumInOutage(each, wasUncertain || isUnaided, world)
         // Without a primary nobody can read the token store's mark, so the read says `eventual`. It still owes every stored write.
         if (session.isStored && each.achieved === 'eventual' && lackedPrimary && !each.mayDegrade) {
           each.achieved = asked
@@ -204,4 +206,13 @@ function forget(noted: Noted): void {
 function carriesToken(headers: HeaderReader): boolean {
   const listed = listItems(headers.get(TOKEN_HEADER)).filter(text => !isMark(text))
   return listed.length > 0 || (headers.get('Cookie') ?? '') !== ''
+}
+
+/** A quorum serves an uncertain session as `eventual`. The rule `quorums-meet` still holds for that read. */
+function noteQuorumInOutage(read: Noted, wasUncertain: boolean, { tally }: SimWorld): void {
+  tally.add('quorum without a primary')
+  if (!wasUncertain || read.achieved !== 'eventual') return
+
+  tally.add('quorum without a primary or a token')
+  read.mayDegrade = true
 }

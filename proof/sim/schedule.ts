@@ -290,6 +290,11 @@ export type Fault =
       readonly loyal: readonly number[]
       readonly ms: number
     }
+  /**
+   * The primary dies, and so does its successor after `ms`, before the router has heard of it. One standby stays on the old
+   * timeline, where it is `ahead` of the others by so many records.
+   */
+  | { readonly name: 'unseen-failover'; readonly router: number; readonly ahead: number; readonly ms: number }
   | { readonly name: 'clock-jump'; readonly router: number; readonly byMs: number }
   | { readonly name: 'clock-drift'; readonly router: number; readonly rate: number; readonly ms: number }
   /** No timer of the process fires, and the primary's answers do not arrive. A request may come first afterwards. */

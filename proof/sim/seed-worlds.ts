@@ -6,6 +6,7 @@ import { drawSchedule } from './draw-schedule.js'
 import { drawStoreCuts } from './draw-store-cuts.js'
 import { type Focus, isInFocus } from './focus.js'
 import { type Played, playSchedule } from './play-schedule.js'
+import { drawQuorumOutage } from './quorum-outage.js'
 import { drawRegions } from './regions/draw-regions.js'
 import { playRegions } from './regions/play-regions.js'
 import { drawRequestPages } from './request-pages.js'
@@ -32,6 +33,8 @@ interface AnySchedule<S> {
 
 /** Of so many seeds, one also plays its world with several regions. Another one plays its world with commit wait. */
 const REGIONS_EVERY = 4
+/** Of so many seeds, one has the world of `quorum-outage.ts` as its cluster. */
+const QUORUM_OUTAGE_EVERY = 32
 
 /** The worlds that a run plays for this seed. None if the seed is not in focus. */
 export function worldsToPlay(seed: number, ops: number, focus: Focus | undefined): readonly SeedWorld[] {
@@ -49,6 +52,7 @@ export function oneCluster(seed: number, ops: number): SeedWorld {
 }
 
 export function drawOneCluster(seed: number, ops: number): Schedule {
+  if (seed % QUORUM_OUTAGE_EVERY === 21) return drawQuorumOutage(seed, ops)
   return drawRequestPages(drawStoreCuts(drawOverload(drawSchedule(seed, ops))))
 }
 

@@ -166,6 +166,24 @@ export const POSITION_MUTANTS: readonly Mutant[] = [
     focus: { world: { quorums: true } },
   },
   {
+    name: 'quorum-assumes-the-timeline',
+    breaks: 'a standby without a WAL receiver counts on the timeline where it was last seen',
+    edits: [{ file: 'src/core/read/quorum-position.js', find: 'newest !== followed', replace: 'false' }],
+    focus: { faults: ['unseen-failover'] },
+  },
+  {
+    name: 'quorum-ignores-other-sources',
+    breaks: 'a quorum compares only the GTIDs of the primary that this process knows',
+    edits: [
+      {
+        file: 'src/core/read/quorum-position.js',
+        find: 'cluster.numbering.appliedFromOthers(seen.executed)',
+        replace: 'Position.zero',
+      },
+    ],
+    focus: { numbered: true, faults: ['unseen-failover'] },
+  },
+  {
     name: 'quorum-write-one-short',
     breaks: 'a write is acknowledged by a quorum that is one node short',
     edits: [
