@@ -10,6 +10,7 @@ const SLOW = [
   ...HEAVY,
   'test/patroni/',
   'test/proof/',
+  'test/strategies/',
   'cli/verify',
   'mysql/contract',
   'test/engines/',

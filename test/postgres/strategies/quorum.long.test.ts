@@ -1,12 +1,13 @@
 /** Quorums on real clusters: Tidemark's own, and those that drive PostgreSQL's (`remoteApply`). */
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { primary } from '../../../src/core/routing/primary.js'
 import { quorum } from '../../../src/core/routing/quorum.js'
 import { replica } from '../../../src/core/routing/replica.js'
 import { COMMITTED, NotAppliedError } from '../../../src/core/routing/write-policy.js'
 import type { PostgresSession, Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openWaiting } from '../../support/database.js'
+import { openWaiting, until } from '../../support/database.js'
+import { PATIENCE_MS } from '../../support/patience.js'
 import { whilePaused } from '../../support/replicas.js'
 
 const COUNT = 'SELECT count(*)::int AS n FROM notes WHERE author = $1'
@@ -136,6 +137,53 @@ describe('quorums of the router', () => {
       expect(warnings).toEqual([
         expect.stringContaining("waits for 2 servers, and the primary's synchronous_standby_names = '' for 1"),
       ])
+    })
+  })
+
+  describe('while the primary is down', () => {
+    const patient = quorum('majority', { timeoutMs: PATIENCE_MS })
+    const config = { ladder: [patient, primary()], writePolicy: patient, idleAfterMs: 100 }
+
+    async function untilIdle(db: Tidemark): Promise<void> {
+      await count(db.session(), 'nobody')
+      await until(() => db.status().every(({ ageMs }) => ageMs > 2_000), 'the process has stopped polling')
+    }
+
+    async function writeAndCrash(author: string): Promise<void> {
+      await cluster.query(cluster.primary, SAVE, [author])
+      await cluster.caughtUp()
+      await cluster.kill(cluster.primary)
+
+      for (const node of BOTH) {
+        const receivers = () => cluster.query(node, 'SELECT FROM pg_stat_wal_receiver')
+        await until(async () => (await receivers()).length === 0, `${node} has lost its primary`)
+      }
+    }
+
+    beforeEach(async () => {
+      await cluster.start('primary')
+      await cluster.caughtUp()
+    })
+
+    test('the replicas serve a write that arrived after their last poll', async () => {
+      await using(config, async db => {
+        const author = newAuthor()
+        await untilIdle(db)
+        await writeAndCrash(author)
+        expect(await count(db.session(), author)).toEqual({ n: 1, rung: 'quorum(majority)' })
+      })
+    })
+
+    test('replicas that have changed their timeline unseen do not count', async () => {
+      await using(config, async db => {
+        const successor = await cluster.addReplica()
+        await untilIdle(db)
+        await cluster.caughtUp()
+        await cluster.stop('primary')
+        await cluster.promote(successor)
+        await writeAndCrash(newAuthor())
+        await expect(count(db.session(), 'nobody')).rejects.toThrow('may have followed a newer primary')
+      })
     })
   })
 })

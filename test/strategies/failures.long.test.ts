@@ -1,0 +1,14 @@
+/** Takes each strategy through the failures in the table of docs/advanced/strategies.md. */
+import { describe, expect, test } from 'vitest'
+import { startCluster } from '../../src/testing/index.js'
+import { IN_ONE_CLUSTER, IN_REGIONS, oneCluster, twoRegions } from './deployments.js'
+import { FAILURES, testFailures } from './failures.js'
+import { MANUAL_COLUMNS, MANUAL_ROWS } from './manual-table.js'
+
+test('the manual has exactly the rows and columns that are tested', () => {
+  expect([...MANUAL_ROWS].sort()).toEqual([...IN_ONE_CLUSTER, ...IN_REGIONS].sort())
+  expect(MANUAL_COLUMNS).toEqual(FAILURES.flatMap(({ columns }) => Object.keys(columns)))
+})
+
+describe('one cluster, on PostgreSQL', () => testFailures(IN_ONE_CLUSTER, () => oneCluster(startCluster)))
+describe('two regions', () => testFailures(IN_REGIONS, twoRegions))
