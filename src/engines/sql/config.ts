@@ -71,7 +71,7 @@ export interface SqlConfig<NodeAddress> extends DatabaseConfig {
    * What happens when `db.pool` receives a write outside of a session, which no token covers. Use `db.background` for writes
    * where that is intended. The option has no effect with `latest` or `commit-wait`. Default `warn`.
    *
-   * - `warn`: log one warning per call site, once the process has opened a session.
+   * - `warn`: log one warning per call site, once the process has opened a session. A statement is traced only 20 times.
    * - `error`: reject with `NoSessionError` without sending the write. Use this in tests.
    * - `allow`: send the write silently.
    */

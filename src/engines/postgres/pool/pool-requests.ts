@@ -86,11 +86,12 @@ export class PoolRequests {
 
   /** Runs a read for which a client would make no difference. `undefined` for any other statement. */
   readWithoutClient(input: QueryInput): Promise<pg.QueryResult> | undefined {
-    const { statements, scope } = this.#options
+    const { statements } = this.#options
+    const scope = this.#options.scope()
     const classified = statements.classify(statementText(input))
     // Without a session, a client runs the application's code unguarded, on the connection that it keeps.
-    const isSame = runsAnywhere(classified) && (statements.isPlainRead(classified) || scope() !== 'primary')
-    return isSame ? this.#run(input, undefined) : undefined
+    const isSame = runsAnywhere(classified) && (statements.isPlainRead(classified) || scope !== 'primary')
+    return isSame ? statements.run(scope, input, (input as pg.QueryConfig).values, optionsFor(scope)) : undefined
   }
 
   /** See {@link RoutedPoolOptions.announce}. `input` is not checked yet. */
