@@ -4,6 +4,7 @@ import Cursor from 'pg-cursor'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { tidemark as openMysql } from '../../src/engines/mysql/index.js'
 import type { PostgresSession, Tidemark } from '../../src/engines/postgres/index.js'
+import { RoutedClient } from '../../src/engines/postgres/pool/routed-client.js'
 import { tokenExchange } from '../../src/http/index.js'
 import { COMMITTED, replica } from '../../src/index.js'
 import type { Cluster } from '../../src/testing/index.js'
@@ -336,9 +337,9 @@ describe('a statement that is cancelled before it is sent', () => {
 
   /** Resolves to the statement's error code. */
   async function cancelled(client: pg.PoolClient, send: (text: string) => Promise<unknown> = text => client.query(text)) {
-    const { processID } = client as unknown as { processID: number }
     const answer = send(waitingWrite()).catch(error => error.code)
-    await deferring.pool.query('select pg_cancel_backend($1)', [processID])
+    // A query with `pg_cancel_backend()` would wait for the catalog too, and might come after the statement's wait.
+    await RoutedClient.checkoutOf(client)!.cancel(false)
     return answer
   }
 
