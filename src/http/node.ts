@@ -1,8 +1,11 @@
 /** The entry point `tidemark/node`: for request listeners of Node's own HTTP servers. */
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http'
+import { Server } from 'node:net'
+import { NotReadyError } from '../core/routing/degrade.js'
 import type { HttpDatabase, HttpSession } from './exchange.js'
 import { type NodeOptions, nodeExchange } from './frameworks/node-exchange.js'
 import { requireSession } from './frameworks/request-session.js'
+import { retryAfter } from './frameworks/retry-later.js'
 
 export type { NodeOptions } from './frameworks/node-exchange.js'
 
@@ -21,7 +24,8 @@ export type { NodeOptions } from './frameworks/node-exchange.js'
  * }))
  * ```
  *
- * If `user` or the listener throws, the wrapped listener rejects, like any async listener.
+ * If `user` or the listener throws, the wrapped listener rejects, like any async listener. If the server calls it directly,
+ * a `NotReadyError` instead results in status 503 with `Retry-After`.
  */
 export function readYourWrites<S extends HttpSession>(
   db: HttpDatabase<S>,
@@ -29,7 +33,7 @@ export function readYourWrites<S extends HttpSession>(
 ): (handler: (req: IncomingMessage, res: ServerResponse) => unknown) => RequestListener {
   const open = nodeExchange(db, options)
   // Not `async`: before Node 24, each promise within a session costs several microseconds.
-  return handler => (req, res) => {
+  function serve(req: IncomingMessage, res: ServerResponse, handler: RequestListener): Promise<unknown> {
     const handle = (session: S) => session.run(() => handler(req, res))
     try {
       const opened = open(req, res, req, 'encrypted' in req.socket)
@@ -38,6 +42,22 @@ export function readYourWrites<S extends HttpSession>(
       return Promise.reject(error)
     }
   }
+
+  return handler =>
+    function (this: unknown, req, res) {
+      const served = serve(req, res, handler)
+      // A server ignores the promise, so a rejection would end the process. Any other caller may send its own error page.
+      return this instanceof Server ? served.catch(error => answerNotReady(error, res)) : served
+    }
+}
+
+/** Rethrows any other error, and one that comes too late for a status. */
+function answerNotReady(error: unknown, res: ServerResponse): void {
+  const notReady = NotReadyError.find(error)
+  if (notReady === undefined || res.headersSent) throw error
+
+  // The listener may have set the length and the lifetime of the page that it meant to send.
+  res.writeHead(503, { 'Retry-After': retryAfter(notReady), 'Content-Length': 0, 'Cache-Control': 'no-store' }).end()
 }
 
 /** The session of a request. Throws `ConfigurationError` if {@link readYourWrites} has not handled the request. */
