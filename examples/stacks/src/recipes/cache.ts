@@ -2,6 +2,7 @@
 import { createServer } from 'node:http'
 import express from 'express'
 import { LRUCache } from 'lru-cache'
+import { fastest } from 'tidemark'
 import { readYourWrites } from 'tidemark/express'
 import { db, findPhoto, listen, type Photo } from '../common.js'
 
@@ -9,7 +10,7 @@ const cache = new LRUCache<number, Photo>({ max: 10_000 })
 
 async function cachedPhoto(id: number) {
   if (cache.has(id)) return cache.get(id)
-  const photo = await db.withOptions({ guarantee: 'latest' }, () => findPhoto(id))
+  const photo = await db.withOptions({ guarantee: 'latest', ladder: [fastest()] }, () => findPhoto(id))
   if (photo !== null) cache.set(id, photo)
   return photo
 }
