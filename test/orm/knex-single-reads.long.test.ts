@@ -8,6 +8,7 @@ import type pg from 'pg'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { DEFER_CLIENT, type DeferringPool } from '../../src/engines/postgres/pool/deferred-client.js'
 import { PoolRequests } from '../../src/engines/postgres/pool/pool-requests.js'
+import { primary } from '../../src/index.js'
 import { attach } from '../../src/orm/knex/index.js'
 import { PATIENCE_MS } from '../support/patience.js'
 import { expectOnReplica, inSession, useServers } from './servers.js'
@@ -155,7 +156,7 @@ describe.each(['knex2', 'knex'])('%s', name => {
   test('the options of withOptions() reach a single read', async () => {
     const { orm, db } = await attached()
 
-    const rows = await inSession(db, () => db.withOptions({ guarantee: 'latest' }, () => orm('here')))
+    const rows = await inSession(db, () => db.withOptions({ ladder: [primary()] }, () => orm('here')))
 
     expect(rows).toEqual([{ node: 'primary' }])
   })
