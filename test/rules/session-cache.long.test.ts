@@ -10,6 +10,7 @@ import * as onExpress from '../../src/http/express.js'
 import * as onFastify from '../../src/http/fastify.js'
 import * as onHono from '../../src/http/hono.js'
 import * as onKoa from '../../src/http/koa.js'
+import * as onNode from '../../src/http/node.js'
 import { notReady, replica, sessionCache, stale } from '../../src/index.js'
 import { closing, listening, running } from '../http/apps/app.js'
 import { gate } from '../http/fixtures.js'
@@ -23,6 +24,7 @@ const insert = () => `INSERT INTO notes VALUES (${newId()})`
 
 /** Each returns a request listener that answers with the text from `handle`. */
 const FRAMEWORKS = {
+  'node:http': (db, handle) => onNode.readYourWrites(db)(async (_req, res) => res.end(await handle())),
   Express: (db, handle) =>
     express()
       .use(onExpress.readYourWrites(db), async (_req, res) => res.send(await handle()))
@@ -87,12 +89,12 @@ describeRule('the session cache and degraded reads work from an ORM', { except }
       expect(await read()).toBe('loaded')
     })
 
-    test('a retry after a rollback is served', async () => {
+    test('a value that is put during a retry is not served, since the first attempt may still run', async () => {
       const { put, read, save, putAndFail } = await author()
       await expect(save(putAndFail)).rejects.toThrow('undo')
       await save(put)
 
-      expect(await read()).toBe('put')
+      expect(await read()).toBe('loaded')
     })
 
     test('a value is not served before its commit', async () => {

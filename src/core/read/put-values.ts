@@ -40,9 +40,14 @@ const FROM_MEMORY: Omit<Outcome, 'guarantee'> = {
   reroutes: 0,
 }
 
-/** The rows that reads with `{ cache: key }` get, together with a copy of the value. Never throws, since the write is done. */
+/** The rows that reads with `{ cache: key }` get. `session.cached()` does not serve them. */
+export function plainRows(value: object): Rows {
+  return Array.isArray(value) ? [...value] : [value as Rows[number]]
+}
+
+/** The plain rows, together with a copy of the value. Never throws, since the write is done. */
 export function rowsToPut(value: object): Rows {
-  const rows = Array.isArray(value) ? [...value] : [value]
+  const rows = plainRows(value)
   try {
     return Object.assign(rows, { put: { value: deepCopy(value) } })
   } catch (error) {

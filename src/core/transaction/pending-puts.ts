@@ -11,6 +11,8 @@
  * - With several, it is dropped.
  * - With none, it is dropped if the session's last write was rolled back. An ORM's timeout ends a transaction while its
  *   callback is still running.
+ * - That callback may also outlast the session's next write, such as a retry. So after a rollback, `cached()` gets no new values.
+ *   Reads with `{ cache: key }` do, because existing ladders may have no other rung that can serve them.
  */
 import { Position } from '../position/position.js'
 import { keepWritten, type OwnValuesContext, type Rows } from '../read/own-values.js'
@@ -33,8 +35,12 @@ export function openTransactionsOf({ bookmark }: Session): readonly PendingPuts[
   return [...(openTransactions.get(bookmark) ?? [])]
 }
 
+export function hasRolledBack(session: Session): boolean {
+  return writeBeforeRollback.has(session)
+}
+
 export function isLastWriteRolledBack(session: Session): boolean {
-  return writeBeforeRollback.has(session) && writeBeforeRollback.get(session) === session.lastWrite
+  return hasRolledBack(session) && writeBeforeRollback.get(session) === session.lastWrite
 }
 
 export class PendingPuts {

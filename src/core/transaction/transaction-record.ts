@@ -102,7 +102,7 @@ export class TransactionRecord<L extends Lease> {
     if (consequences.getsPolicy) this.puts.note('wrote')
 
     const isEnd = statement.kind === 'end'
-    const isCommitted = isEnd && statement.commits && !isOpen && !isUndone
+    const isCommitted = isEnd && statement.commits && statement.prepared === undefined && !isOpen && !isUndone
     if (isUndone || isEnd || !isOpen) this.puts.note(isCommitted ? 'committed' : 'undone')
   }
 

@@ -35,6 +35,8 @@ export interface StatementFacts {
   readonly readOnly: boolean
   /** For an `end`: whether it commits, and does not roll back. */
   readonly commits: boolean
+  /** @internal For an `end` that only prepares a two-phase commit: the transaction's name. It may still be rolled back. */
+  readonly prepared?: string | undefined
   /** Whether it may commit the open transaction implicitly, even if it fails, as DDL does in MySQL. Default false. */
   readonly mayCommit?: boolean | undefined
   /** Whether the server takes a snapshot for it. Default: true for the kinds `read` and `unknown`. */

@@ -1,11 +1,11 @@
 /** Sessions of an SQL engine, with their pools and transactions. */
 import type { Scope } from '../../core/execution/execution-context.js'
-import { findPutValue, rowsToPut } from '../../core/read/put-values.js'
+import { findPutValue, plainRows, rowsToPut } from '../../core/read/put-values.js'
 import { Session, type SessionContext, type SessionOptions, type Tokens } from '../../core/session/session.js'
 import { TidemarkError } from '../../core/support/errors.js'
 import { CALLBACK, TEXT } from '../../core/support/kinds.js'
 import { checkOptions } from '../../core/support/options.js'
-import { isLastWriteRolledBack, openTransactionsOf } from '../../core/transaction/pending-puts.js'
+import { hasRolledBack, isLastWriteRolledBack, openTransactionsOf } from '../../core/transaction/pending-puts.js'
 import type { SqlCheckout } from './checkout.js'
 import {
   type QueryOptions,
@@ -102,7 +102,8 @@ export abstract class SqlSession<T extends SessionTypes> extends Session {
    * it to reads with `{ cache: key }`. Other users cannot read it, and the cache's size is limited.
    *
    * Inside a transaction, the value is kept only if the transaction commits. In an ORM's transaction, call this after the last
-   * write. Nothing is kept while the session has several transactions open, or if its last write was rolled back.
+   * write. Nothing is kept while the session has several transactions open, or if its last write was rolled back. After any
+   * rolled-back write, {@link cached} serves only those new values that are put inside {@link transaction}.
    */
   put(key: string, value: CachedValue): void {
     const { executor } = this.#context.statements
@@ -112,9 +113,10 @@ export abstract class SqlSession<T extends SessionTypes> extends Session {
     executor.context.caches.delete(this.author, key)
     if (others.length > 0) return
 
+    const rowsOf = hasRolledBack(this) ? plainRows : rowsToPut
     if (own !== undefined) own.put(key, value)
-    else if (open !== undefined) open.add(this, key, rowsToPut(value))
-    else if (!isLastWriteRolledBack(this)) executor.keepWritten(this, key, rowsToPut(value))
+    else if (open !== undefined) open.add(this, key, rowsOf(value))
+    else if (!isLastWriteRolledBack(this)) executor.keepWritten(this, key, rowsOf(value))
   }
 
   /**

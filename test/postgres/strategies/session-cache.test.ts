@@ -12,7 +12,7 @@ const UPDATE = 'UPDATE profiles SET name = $2 WHERE id = $1 RETURNING name'
 const NAME = 'SELECT name FROM profiles WHERE id = $1'
 
 beforeAll(async () => {
-  cluster = await startCluster({ replicas: 1 })
+  cluster = await startCluster({ replicas: 1, settings: { max_prepared_transactions: '1' } })
   await cluster.query(
     'primary',
     'CREATE TABLE profiles (id int PRIMARY KEY, name text, other int REFERENCES profiles DEFERRABLE INITIALLY DEFERRED)',
@@ -216,9 +216,43 @@ describe('cached()', () => {
     expect(await cachedOf(session)).toEqual(expected)
   })
 
+  test('loads while the transaction is only prepared', async () => {
+    const session = await authorWho({ id: 1 })
+    const client = await session.pool.connect()
+    onTestFinished(() => client.release())
+
+    for (const sql of ['BEGIN', TOUCH]) await client.query(sql)
+    session.put('key', { id: 2 })
+    await client.query("PREPARE TRANSACTION 'put'")
+    await cluster.query('primary', "ROLLBACK PREPARED 'put'")
+
+    expect(await cachedOf(session)).toBe('loaded')
+  })
+
+  test('loads after a rollback and another write, unlike a read with the key', async () => {
+    const session = await authorWho({ id: 1 })
+    const client = await session.pool.connect()
+    onTestFinished(() => client.release())
+
+    for (const sql of ['BEGIN', TOUCH, 'ROLLBACK', TOUCH]) await client.query(sql)
+    session.put('key', { id: 2 })
+
+    expect(await cachedOf(session)).toBe('loaded')
+    expect((await session.query(NAME, [19], { cache: 'key' })).rows).toEqual([{ id: 2 }])
+  })
+
   test('rejects a missing loader, even if it has the value', async () => {
     await expect((await authorWho({ id: 1 })).cached('key')).rejects.toMatchObject({ code: 'TIDEMARK_CONFIGURATION' })
   })
+})
+
+test('latest with its own ladder fills a shared cache on a route that allows stale reads', async () => {
+  const session = db.session(undefined, { ladder: [replica(), stale({ maxLagMs: HOUR_MS })] })
+  await cluster.query('primary', "INSERT INTO profiles VALUES (100, 'new')")
+
+  const fill = () => db.withOptions({ guarantee: 'latest', ladder: [fastest()] }, () => db.pool.query(NAME, [100]))
+
+  expect((await session.run(fill)).rows).toEqual([{ name: 'new' }])
 })
 
 describe('freshness', () => {
