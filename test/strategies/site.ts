@@ -24,7 +24,6 @@ export function skipTime(ms: number): void {
 const OPTIONS = {
   secret: SECRET,
   clock,
-  waitForCatalog: true,
   idleAfterMs: 10 * PATIENCE_MS,
   pollTimeoutMs: PATIENCE_MS,
   logger: { warn() {} },
@@ -44,8 +43,9 @@ export interface Page {
 
 /** `config` has the servers and the strategy. */
 export async function startProcess(url: string, config: object): Promise<AppProcess> {
-  const orm = knex({ client: url.startsWith('mysql') ? 'mysql2' : 'pg', connection: url, log: { warn() {} } })
-  const db = await attach<Tidemark>(orm, { ...OPTIONS, ...config })
+  const isPostgres = url.startsWith('postgres')
+  const orm = knex({ client: isPostgres ? 'pg' : 'mysql2', connection: url, log: { warn() {} } })
+  const db = await attach<Tidemark>(orm, { ...OPTIONS, ...(isPostgres && { waitForCatalog: true }), ...config })
 
   const userOf = (request: express.Request) => String(request.query.user)
   const route = (work: (author: string) => Promise<unknown>) => async (request: express.Request, response: express.Response) => {
