@@ -135,10 +135,12 @@ describe.each(['knex2', 'knex'])('%s', name => {
     let { password } = servers.login()
     const { orm } = await attached(create({ password: () => password }))
     password = 'rotated'
+    // Takes all open connections, so that the read needs a new one.
+    for (const held of await Promise.allSettled(Array.from({ length: 8 }, () => orm.client.acquireConnection()))) {
+      if (held.status === 'fulfilled') onTestFinished(() => orm.client.releaseConnection(held.value))
+    }
 
-    const reads = await Promise.allSettled(Array.from({ length: 8 }, () => orm('here')))
-
-    expect(reads.find(read => read.status === 'rejected')?.reason.message).toMatch(/^password authentication failed/)
+    await expect(orm('here')).rejects.toThrow(/^password authentication failed/)
   })
 
   if (name !== 'knex') return
