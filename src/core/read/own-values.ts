@@ -144,11 +144,11 @@ function showsEarlierReads({ bound, floor }: CacheEntry, session: Session): bool
 }
 
 export function publishCacheUse(
-  { quiet }: Session,
+  session: Session,
   { cluster }: OwnValuesContext,
   result: Events['tidemark:cache']['result'],
 ): void {
-  if (!quiet) publish('tidemark:cache', () => ({ db: cluster.name, cache: 'session', result }))
+  if (!session.quiet) publish('tidemark:cache', () => ({ db: cluster.name, cache: 'session', result }))
 }
 
 /**
