@@ -69,27 +69,20 @@ test.each<[string, Work, object?]>([
   expect(await page()).toMatchObject({ order: 'placed' })
 })
 
-test("a redirect passes on a row that is newer than the request's own write", async () => {
-  const { cluster, open, placeOrder, page } = await newShop()
-  const { run, respond } = open('POST')
-  await run(session => session.write([['attempts', '2']]))
+test('a replica serves the page behind a form that reloads its row, although others keep writing', async () => {
+  const { cluster, placeOrder, submit, page } = await newShop()
+  await submit(session => session.write([['order', 'changed']]).then(() => findOrder(session)))
   cluster.resumeReplay('b')
   await placeOrder('paid')
 
-  await run(findOrder)
-  respond(303)
-
-  expect(await page()).toMatchObject({ order: 'paid' })
+  expect(await page()).toMatchObject({ node: 'b', order: 'changed' })
 })
 
-test.each([
-  ['covers it', undefined, false],
-  ['does not cover it if the write has a scope', 'attempts', true],
-])('the position of a write after the read %s', async (_, scope, uncertain) => {
-  const { db, jar, submit } = await newShop()
-  await submit(session => findOrder(session).then(() => session.write([['attempts', '2']], { scope })))
+test('the position of a write covers a row that the request has found', async () => {
+  const { submit, page } = await newShop()
+  await submit(session => findOrder(session).then(() => session.write([['attempts', '2']])))
 
-  expect(db.session(jar.tokens).history).toMatchObject({ uncertain })
+  expect(await page()).toMatchObject({ order: 'placed' })
 })
 
 test.each<[string, Work, object, object?]>([

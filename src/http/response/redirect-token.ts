@@ -22,9 +22,9 @@ export function isRedirect(status: number): boolean {
 }
 
 /** Whether a redirect needs {@link redirectToken}, because the session's positions may lack a row that its request has read. */
-export function needsRedirectToken({ needs, region }: Session, hasWritten: boolean): boolean {
-  // An uncertain session asks all regions, which would add a remote round trip to every form that reloads its row.
-  if (hasWritten && region !== undefined) return false
+export function needsRedirectToken({ needs }: Session, hasWritten: boolean): boolean {
+  // A write's position covers all commits before it. Otherwise every form that reloads its row would need the primary.
+  if (hasWritten) return false
   return needs.request?.hasReadAhead === true && needs.nextRequestUsesTokens
 }
 
