@@ -87,7 +87,7 @@ describe.skipIf(chromiumMissing !== undefined)(`the page in Chromium${title}`, {
     page = await (await browser.newContext(options)).newPage()
     wrong = []
     origins = new Set()
-    page.on('console', message => message.type() === 'error' && wrong.push(message.text()))
+    page.on('console', message => message.type() === 'error' && wrong.push(`${message.location().url}: ${message.text()}`))
     page.on('pageerror', error => wrong.push(String(error)))
     page.on('request', request => origins.add(new URL(request.url()).origin))
     await page.goto(url)

@@ -175,7 +175,8 @@ describe.skipIf(chromiumMissing !== undefined)(`in Chromium${title}`, () => {
     try {
       await db.session().query('INSERT INTO notes VALUES (1)')
       await page.locator('.node[data-node=far][data-state=behind]').waitFor()
-      expect(await page.locator('#topology path[data-state=behind]').count()).toBe(1)
+      // The other replica is also behind until it has applied the write.
+      await expect.poll(() => page.locator('#topology path[data-state=behind]').count()).toBe(1)
     } finally {
       await cluster.resume('replica-2')
     }

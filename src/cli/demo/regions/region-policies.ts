@@ -17,8 +17,10 @@ export type PolicyName = (typeof POLICIES)[number]
 
 export type Addresses = Readonly<Record<string, RegionAddresses>>
 
-/** The time-out for a connection or a query. It is longer than a request to the most distant region takes. */
+/** The timeout for a query. It is longer than a request to the most distant region takes. */
 const UNREACHABLE_MS = 2_000
+/** A login takes several such round trips, and hashes the password. */
+const CONNECT_MS = 10_000
 
 export interface RegionOptions {
   readonly region: Region
@@ -96,7 +98,7 @@ function named(region: Region, { primary, replicas }: RegionAddresses) {
 function openPool(driver: Driver, url: string): pg.Pool {
   const pool = new driver.Pool({
     connectionString: url,
-    connectionTimeoutMillis: UNREACHABLE_MS,
+    connectionTimeoutMillis: CONNECT_MS,
     query_timeout: UNREACHABLE_MS,
     // A new connection takes several round trips. So the demo keeps them.
     idleTimeoutMillis: 0,
