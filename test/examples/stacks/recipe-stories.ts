@@ -194,7 +194,7 @@ const cache: Story = {
     return author.get(`/photos/${photo}`)
   },
   right: expect.objectContaining({ caption: 'Terns' }),
-  control: ["db.withOptions({ guarantee: 'latest' }, () => findPhoto(id))", 'findPhoto(id)'],
+  control: ["db.withOptions({ guarantee: 'latest', ladder: [fastest()] }, () => findPhoto(id))", 'findPhoto(id)'],
   wrong: expect.objectContaining({ caption: 'Gulls' }),
 }
 
