@@ -1,5 +1,5 @@
 /** What the page behind a redirect sees, on simulated servers. The primary is `a`, and its replica lacks the order. */
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
 import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../src/engines/simulated/simulated-database.js'
 import type { SimulatedSession } from '../../src/engines/simulated/simulated-session.js'
@@ -127,6 +127,61 @@ test.each([
   await pass(5_000)
 
   expect(await page()).toMatchObject({ node: 'b', guarantee: 'eventual' })
+})
+
+describe.each(['crash', 'freeze'] as const)('if the page is the first to notice a %s of the primary,', fault => {
+  async function openPage() {
+    const shop = await newShop()
+    await shop.submit()
+    const request = shop.open('GET')
+    shop.cluster[fault]('a')
+    return { ...shop, ...request }
+  }
+
+  test('a replica serves it and its forks, and reports that', async () => {
+    const { session, run } = await openPage()
+    const fork = session.fork()
+    await run(() => Promise.all([findOrder(session), findOrder(fork)]))
+
+    for (const { lastOutcome } of [session, fork]) expect(lastOutcome).toMatchObject({ node: 'b', guarantee: 'eventual' })
+  })
+
+  if (fault === 'freeze') {
+    test('the next page sees the row once the primary is back', async () => {
+      const { cluster, pass, page, respond, run } = await openPage()
+      await run(findOrder)
+      respond(200)
+      cluster.thaw('a')
+      await pass(3_000)
+
+      expect(await page()).toMatchObject({ order: 'placed' })
+    })
+    return
+  }
+
+  test.each<[string, Work]>([
+    ['its own in-doubt commit', async session => session.causal.doubt()],
+    ['the other devices of a user who signs in', session => session.identify('ann')],
+  ])('it still needs the primary for %s', async (_, work) => {
+    const { run } = await openPage()
+    await run(work)
+
+    await expect(run(findOrder)).rejects.toMatchObject({ code: 'TIDEMARK_NOT_SERVED' })
+  })
+
+  test.each<[string, Work]>([
+    ['write', session => session.write([['attempts', '2']])],
+    ['in-doubt commit', async session => session.causal.doubt()],
+  ])("it still needs the primary for a parallel request's %s", async (_, work) => {
+    const { cluster, open, page, submit } = await newShop()
+    const parallel = open('POST')
+    await submit()
+    await parallel.run(work)
+    parallel.respond(200)
+    cluster.crash('a')
+
+    await expect(page()).rejects.toMatchObject({ code: 'TIDEMARK_NOT_SERVED' })
+  })
 })
 
 test.each<[string, Work]>([

@@ -9,6 +9,7 @@ import type { Position, PositionEntry } from '../position/position.js'
 import { splitTimeline } from '../position/timeline.js'
 import { type Fence, fenceOf, NO_FENCE, opens } from '../routing/fence.js'
 import { isReadable } from '../routing/pick-replica.js'
+import { withoutUncertainty } from '../session/accept-tokens.js'
 import type { Session } from '../session/session.js'
 import { neededBy } from '../token/history.js'
 import type { ScopeId } from '../token/scope.js'
@@ -25,7 +26,8 @@ export function withFloor(fence: Fence, session: Session, cluster: Cluster, scop
   const unproven: Fence = isAfterPause ? { ...fence, floor: 'expired' } : fence
   if (fence.kind === 'possibly-lost') return unproven
 
-  const history = causal.inThisRegion(withoutFloor)
+  const skipsPrecaution = !cluster.writable && session.isUncertainAsPrecaution
+  const history = causal.inThisRegion(skipsPrecaution ? withoutUncertainty(withoutFloor) : withoutFloor)
   const known = fenceOf(history, guarantee, cluster, scopes)
   const isProven = opensOnReplica(known, cluster)
   if (cluster.writable) return isProven ? { ...fence, floor: 'blocks' } : unproven

@@ -55,7 +55,7 @@ export function acceptTokens(
 }
 
 /** A placeholder stays uncertain, because only an exact position can replace it without hiding a lost write. */
-function withoutUncertainty(history: History): History {
+export function withoutUncertainty(history: History): History {
   const { entries } = allWrites(history).join(history.reads)
   if (entries.some(({ offset }) => offset === MAX_OFFSET)) return history
 

@@ -54,6 +54,8 @@ export class CausalHistory {
    * the user's earlier writes.
    */
   isInDoubt = false
+  /** Whether all uncertain tokens were those of redirects, and nothing else has made the history uncertain since. */
+  hasOnlyPrecautions = false
   /** The user may have written in another region, at a position that the session does not know. */
   isUnsureOfRemote = false
   /**
@@ -182,6 +184,7 @@ export class CausalHistory {
     const isNew = timelineCount(joined) > timelineCount(this.history)
     if (history.uncertain || isNew || isHidden(history, joined)) this.#doubts++
     this.isInDoubt ||= isInDoubt
+    if (history.uncertain) this.hasOnlyPrecautions = false
     this.history = joined
     this.#floor = undefined
   }

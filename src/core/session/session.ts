@@ -153,6 +153,7 @@ export class Session {
     this.onWrite = isWrite => origin.onWrite?.(isWrite)
     this.causal.grewAt = origin.causal.grewAt
     this.causal.isInDoubt = origin.causal.isInDoubt
+    this.causal.hasOnlyPrecautions = origin.causal.hasOnlyPrecautions
     this.causal.isUnsureOfRemote = origin.causal.isUnsureOfRemote
     this.causal.expired = origin.causal.expired
     this.#coveredTokens = origin.#coveredTokens
@@ -367,6 +368,12 @@ export class Session {
 
     this.#coveredTokens = [...(this.#coveredTokens ?? []), ...covered]
     this.causal.isInDoubt = this.#acceptTokensAgain().uncertain
+  }
+
+  /** @internal Whether a read may ignore the session's uncertainty during an outage: see `redirect-token.ts`. */
+  get isUncertainAsPrecaution(): boolean {
+    const lacksOtherDevices = this.#isOnNewDevice && !this.isStored
+    return this.causal.hasOnlyPrecautions && !lacksOtherDevices && !this.#context.hasRegions
   }
 
   /** @internal The name of this process's region. `undefined` unless other regions take writes too. */

@@ -42,8 +42,12 @@ export function redirectToken(session: Session): ConsistencyToken {
 export function allowForRedirectTokens(session: Session): void {
   if (!session.history.uncertain) return
 
-  for (const token of session.accepted) {
-    const { isPrecaution, issuedAt } = session.codec.open(token, ALREADY_CHECKED)
+  const opened = session.accepted.map(token => ({ token, ...session.codec.open(token, ALREADY_CHECKED) }))
+  const uncertain = opened.filter(({ history }) => history.uncertain)
+  for (const { token, isPrecaution, issuedAt } of uncertain) {
     if (isPrecaution) session.allowForExpiredTokens(issuedAt, [token])
   }
+
+  // The outage may be noticed only by this session's position query (`core/execution/floors.ts`).
+  session.causal.hasOnlyPrecautions = uncertain.length > 0 && uncertain.every(({ isPrecaution }) => isPrecaution)
 }
