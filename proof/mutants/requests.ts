@@ -8,6 +8,8 @@ const bound = (name: string) => ['test/http/cookie-bounds.long.test.ts', name] a
 const expired = (name: string) => bound(`an expired cookie ${name}`)
 const login = (name: string) => rule(`a login store that reads before it writes ${name}`)
 const redirect = (name: string) => ['test/http/redirects.test.ts', name] as const
+const firstToNotice = (what: string) =>
+  redirect(`if the page is the first to notice a crash of the primary, it still needs the primary for ${what}`)
 const ANY_ORDER = bound('no order of requests, responses and expiry loses a write')
 const INNER = rule('an inner request of Fetch has the outer writes, and gives its own back')
 const NO_PRIMARY = rule('without a primary, only a GET that lacks its token reads from a replica')
@@ -30,7 +32,7 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
     ],
     [
       'pause-counts-as-reading',
-      'this.#countTime(MAX_PAUSE_MS)',
+      'this.#countTime(pauseLimitMs(bookmark))',
       'this.#countTime()',
       busyPage('a page of five reads does not wait because of pauses of 600 ms'),
     ],
@@ -73,6 +75,13 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
       'if (true)',
       redirect('without a primary, the token of a redirect still protects an in-doubt commit'),
     ],
+    ['outage-drops-doubt', 'uncertain.every(', 'uncertain.some(', firstToNotice("a parallel request's in-doubt commit")],
+  ]),
+  ...mutantsOf('src/core/session/causal-history.ts', [
+    ['doubt-is-precaution', 'this.hasOnlyPrecautions = false', '{}', firstToNotice('its own in-doubt commit')],
+  ]),
+  ...mutantsOf('src/core/session/session.ts', [
+    ['new-device-is-precaution', ' && !lacksOtherDevices', '', firstToNotice('the other devices of a user who signs in')],
   ]),
   ...mutantsOf('src/core/session/request-needs.ts', [
     [

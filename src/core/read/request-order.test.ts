@@ -149,7 +149,15 @@ describe('under steady writes, with the first read on the primary,', () => {
   test('a request that keeps reading between long pauses returns to the replica', async () => {
     const { readPage } = await busyWorld(400)
 
-    expect((await readPage(20, 150)).at(-1)).toMatchObject({ node: 'b' })
+    expect((await readPage(8, 150)).at(-1)).toMatchObject({ node: 'b' })
+  })
+
+  test('one call to another service does not make a page of eight reads wait', async () => {
+    const { db, during, pass, page, read, readPage } = await busyWorld(400)
+    await readPage(7)
+    for (let ms = 0; ms < 1_500; ms += 50) await pass(50).then(() => during(() => db.session().write([['k', '1']])))
+
+    expect((await read(page)).waitedMs).toBe(0)
   })
 
   test('no read waits while the primary streams rows to the request', async () => {

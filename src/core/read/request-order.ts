@@ -12,7 +12,7 @@
  * read would ask for its ceiling, find the replica behind it, and then run on the primary after all. So a request asks at most
  * once per second, and reads from the primary in between. Only a wait brings it back, and a wait lasts as long as the replica
  * lags. That is worthwhile once the request has been reading for that long, since it is then likely to go on as long again.
- * Long pauses do not count as reading: a call to another service neither loads the primary nor predicts more reads.
+ * One long pause hardly counts as reading: a call to another service neither loads the primary nor predicts more reads.
  *
  * **Exceptions.**
  *
@@ -102,6 +102,11 @@ export function beginRequestRead(read: WantedRead, { context, latest }: Parts): 
   return isPrimaryOnly ? undefined : new RequestRead(context, latest.callers, bookmark, isBoundToRequest(read, context))
 }
 
+/** From the sixth read on, a pause may double the time. So a loop with pauses soon counts in full, but a single pause does not. */
+function pauseLimitMs({ run, readingMs }: Bookmark): number {
+  return run > SHORT_PAGE_READS + 1 ? Math.max(MAX_PAUSE_MS, readingMs) : MAX_PAUSE_MS
+}
+
 /** One read of a request. */
 export class RequestRead {
   readonly #context: CommitWaitContext
@@ -115,7 +120,7 @@ export class RequestRead {
     this.#context = context
     this.#callers = callers
     this.#read = callers.beginRead(bookmark, isBound)
-    this.#countTime(MAX_PAUSE_MS)
+    this.#countTime(pauseLimitMs(bookmark))
   }
 
   /** Whether a server that satisfies the read's present fence may serve it. A `Node` stands for its last known incarnation. */
