@@ -58,23 +58,24 @@ describe.each(['knex2', 'knex'])('%s', name => {
     return { orm, db }
   }
 
-  test('a single read needs no checked-out client, with or without a session', async () => {
+  test('a single read needs no checked-out client in a session', async () => {
     const { orm, db } = await attached()
 
     await expect.poll(() => checkoutsIn(() => inSession(db, () => orm('here').first()))).toBe(0)
-    await expect.poll(() => checkoutsIn(() => orm.raw('SELECT * FROM here'))).toBe(0)
+    await expect.poll(() => checkoutsIn(() => inSession(db, () => orm.raw('SELECT * FROM here')))).toBe(0)
     expect(await orm('here')).toEqual([{ node: 'primary' }])
   })
 
   test('writes, connection state, timeouts and streams get a client', async () => {
-    const { orm } = await attached()
+    const { orm, db } = await attached()
+    const checkoutsOf = (work: () => PromiseLike<unknown>) => checkoutsIn(() => inSession(db, work))
     const withLateTimeout = orm('here').on('start', (builder: Knex.QueryBuilder) => void builder.timeout(PATIENCE_MS))
 
-    expect(await checkoutsIn(() => orm.raw('WITH gone AS (DELETE FROM notes) SELECT 1'))).toBe(1)
-    expect(await checkoutsIn(() => orm.raw('SELECT pg_advisory_lock(1)'))).toBe(1)
-    expect(await checkoutsIn(() => orm('here').timeout(PATIENCE_MS))).toBe(1)
-    expect(await checkoutsIn(() => withLateTimeout)).toBe(1)
-    expect(await checkoutsIn(() => orm('here').stream().toArray())).toBe(1)
+    expect(await checkoutsOf(() => orm.raw('WITH gone AS (DELETE FROM notes) SELECT 1'))).toBe(1)
+    expect(await checkoutsOf(() => orm.raw('SELECT pg_advisory_lock(1)'))).toBe(1)
+    expect(await checkoutsOf(() => orm('here').timeout(PATIENCE_MS))).toBe(1)
+    expect(await checkoutsOf(() => withLateTimeout)).toBe(1)
+    expect(await checkoutsOf(() => orm('here').stream().toArray())).toBe(1)
     expect(orm.client.pool.numUsed()).toBe(0)
   })
 
@@ -118,7 +119,7 @@ describe.each(['knex2', 'knex'])('%s', name => {
     const [owner, method] = path.split('.') as [keyof typeof owners, string]
     patch(owners[owner], method, original => new Proxy(original, {}))
 
-    expect(await checkoutsIn(() => orm('here'))).toBe(1)
+    expect(await checkoutsIn(() => inSession(db, () => orm('here')))).toBe(1)
   })
 
   test('a read counts as a used connection, and destroy() waits for it', async () => {
@@ -143,14 +144,27 @@ describe.each(['knex2', 'knex'])('%s', name => {
     await expect(orm('here')).rejects.toThrow(/^password authentication failed/)
   })
 
+  test('without a session, a full pool is no error of a query', async () => {
+    const orm = create()
+    await attach(orm, servers.options({ pool: { max: 2 }, connectTimeoutMs: 5_000 }))
+    await orm('here')
+    for (const held of [await orm.transaction(), await orm.transaction()]) onTestFinished(() => held.commit().then())
+    const onQueryError = vi.fn()
+    orm.on('query-error', onQueryError)
+
+    await expect(orm('here')).rejects.toThrow('Timeout acquiring a connection')
+    expect(onQueryError).not.toHaveBeenCalled()
+  })
+
   if (name !== 'knex') return
 
   test('a setting applies to the next read even if the adapter has missed its sender', async () => {
     const { db } = await attached()
-    const client = (db.pool as unknown as DeferringPool)[DEFER_CLIENT]()!
 
-    const [, read] = await Promise.all([client.query("SET app.tenant = 'a'"), client.query(TENANT)])
-    client.release(false)
+    const [, read] = await inSession(db, () => {
+      const client = (db.pool as unknown as DeferringPool)[DEFER_CLIENT]()!
+      return Promise.all([client.query("SET app.tenant = 'a'"), client.query(TENANT)]).finally(() => client.release(false))
+    })
 
     expect(read?.rows).toEqual([{ tenant: 'a' }])
   })

@@ -21,7 +21,7 @@ export function extendClient(
     override runner(builder: unknown) {
       const runner = super.runner(builder)
       if (isSingleRead(runner)) deferClient(runner)
-      convertErrors(runner, attachment, toKnexError)
+      convertErrors(runner, toKnexError)
       return runner
     }
 

@@ -1,4 +1,3 @@
-import type { Attachment } from '../attach/attachment.js'
 import type { KnexRunner } from './internals.js'
 import { whileDeferring } from './redirect-pool.js'
 
@@ -8,11 +7,9 @@ import { whileDeferring } from './redirect-pool.js'
  * Here and below, the function gets a name before it is assigned. V8 allocates a function that is assigned straight to a
  * property in the old generation, where it would keep the runner and its rows until the next full collection.
  */
-export function convertErrors(runner: KnexRunner, attachment: Attachment, toKnexError: (error: unknown) => unknown): void {
+export function convertErrors(runner: KnexRunner, toKnexError: (error: unknown) => unknown): void {
   const { query } = runner
   const rethrow = (error: Error) => {
-    const message = runner.connection?.connectMessage
-    if (message !== undefined && attachment.connectFailureOf(error)) error.message = message
     throw toKnexError(error)
   }
 

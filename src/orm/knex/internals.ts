@@ -6,8 +6,7 @@ export interface KnexConnection extends Connection {
   __knexUid?: string
   /** Set when the connection must not be used again. */
   __knex__disposed?: unknown
-  /** Only a `DeferredClient` has these two. */
-  readonly connectMessage?: string | undefined
+  /** Only a `DeferredClient` has this. */
   checkOut?(): Promise<unknown>
 }
 

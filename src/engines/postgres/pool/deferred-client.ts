@@ -27,17 +27,12 @@ interface Requests {
 export class DeferredClient {
   /** The real client, if one has been checked out. */
   client: pg.PoolClient | undefined
-  /** The message of the error that `connect()` may have rejected with. An ORM adds the SQL text to a statement's error. */
-  connectMessage: string | undefined
   readonly #requests: Requests
-  readonly #wouldConnect: boolean
   #checkingOut: Promise<pg.PoolClient> | undefined
   #isUsed = false
 
-  /** `wouldConnect`: whether `connect()` would have taken a connection at once. */
-  constructor(requests: Requests, wouldConnect: boolean) {
+  constructor(requests: Requests) {
     this.#requests = requests
-    this.#wouldConnect = wouldConnect
   }
 
   query(input: QueryInput, ...others: unknown[]): Promise<pg.QueryResult> | undefined {
@@ -48,10 +43,7 @@ export class DeferredClient {
     const result = (isExpected && this.#requests.readWithoutClient(input)) || this.#queryClient(input, others[0] as unknown[])
     if (callback === undefined) return result
 
-    callBack(result, (error, answer) => {
-      if (error && this.#wouldConnect) this.connectMessage = error.message
-      callback(error, answer)
-    })
+    callBack(result, callback)
     return undefined
   }
 

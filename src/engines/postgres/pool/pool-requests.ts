@@ -80,17 +80,18 @@ export class PoolRequests {
 
     const { statements } = this.#options
     const scope = this.#options.scope()
+    // Without a session, `connect()` takes a connection at once. Its errors must not become those of a statement.
+    if (scope === 'primary') return undefined
+
     const isReady = statements.executor.cluster.primary?.usable === true && statements.readyFor(scope) === undefined
-    return isReady ? new DeferredClient(this, scope === 'primary') : undefined
+    return isReady ? new DeferredClient(this) : undefined
   }
 
   /** Runs a read for which a client would make no difference. `undefined` for any other statement. */
   readWithoutClient(input: QueryInput): Promise<pg.QueryResult> | undefined {
     const { statements } = this.#options
     const scope = this.#options.scope()
-    const classified = statements.classify(statementText(input))
-    // Without a session, a client runs the application's code unguarded, on the connection that it keeps.
-    const isSame = runsAnywhere(classified) && (statements.isPlainRead(classified) || scope !== 'primary')
+    const isSame = scope !== 'primary' && runsAnywhere(statements.classify(statementText(input)))
     return isSame ? statements.run(scope, input, (input as pg.QueryConfig).values, optionsFor(scope)) : undefined
   }
 
