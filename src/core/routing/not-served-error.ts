@@ -43,7 +43,7 @@ export function notServed(walk: Walk, cluster: Cluster): NotServedError {
   return new NotServedError(required, nodes, walk.waitedMs, { cause: walk.lastCause, why })
 }
 
-function whyNotPrimary({ request, excluded, lastCause, reroutes, isLastResort }: Walk, cluster: Cluster): string {
+function whyNotPrimary({ request, excluded, primaryCause, reroutes, isLastResort }: Walk, cluster: Cluster): string {
   const { primary, dispute } = cluster
   const { fence, ladder } = request
   if (!isLastResort) return `servers have failed or restarted ${reroutes} times during this read`
@@ -51,7 +51,8 @@ function whyNotPrimary({ request, excluded, lastCause, reroutes, isLastResort }:
     return 'no replica is ready, and the option "ladder" has no fallback to the primary'
   if (primary === undefined) return dispute === undefined ? 'no primary is known' : 'it is not clear which server is the primary'
   const subject = `the primary (${primary.id})`
-  if (excluded?.has(primary)) return `${subject} failed to run it${lastCause instanceof Error ? ` (${lastCause.message})` : ''}`
+  const failure = primaryCause instanceof Error ? ` (${primaryCause.message})` : ''
+  if (excluded?.has(primary)) return `${subject} failed to run it${failure}`
   if (fence.kind === 'at' && isLater(fence.lineage, cluster.lineage))
     return `${subject} was replaced, and its successor cannot be reached`
   if (!primary.usable) return `${subject} ${primary.reachable ? 'cannot be used' : 'does not respond'}`

@@ -355,6 +355,15 @@ describe('the end of the ladder', () => {
     expect((await new Bench(clusterAt(100, 100)).read({ ladder })).result).toBe('p')
   })
 
+  test("does not quote a replica's failure as the primary's", async () => {
+    const bench = new Bench(clusterAt(100, 100))
+    const reading = bench.read({ ladder: [primary(), replica()] }, async ({ id }) => {
+      throw new Reroute('unreachable', new Error(`${id} refused`))
+    })
+
+    await expect(reading).rejects.toThrow('the primary (p) failed to run it (p refused)')
+  })
+
   test('says what was needed and what each node had to say', async () => {
     const bench = new Bench(clusterAt(100, 50, 60))
     bench.cluster.lose(bench.cluster.node('p'), { reason: 'cut off' })

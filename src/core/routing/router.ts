@@ -143,6 +143,8 @@ export class Router {
       return
     }
 
+    if (node === walk.triedPrimary) walk.primaryCause = cause ?? walk.primaryCause
+
     // The node has a new incarnation, and has just reported its new position. It may well qualify again.
     if (reason !== 'new-incarnation') walk.exclude(node)
     walk.needsPrimary ||= reason === 'needs-primary'

@@ -113,6 +113,8 @@ export class Walk {
   servedByWait: Rung | undefined
   wait: Outcome['wait']
   lastCause: unknown
+  /** @internal Why {@link triedPrimary} has failed the read. */
+  primaryCause: unknown
   /** How far the server is behind to which a balanced address has led this read. */
   serverBehindMs: number | undefined
   constructor(request: ReadRequest) {
