@@ -7,7 +7,10 @@
  * **The rule.** An address whose polls are only late stays in use for as long as anything else is answered there: a statement,
  * a login, or the position query that this class sends on the application's pool. Either choice is safe for the data, because
  * both addresses lead to one incarnation. A failover to another server does not depend on this rule.
+ *
+ * The kernel completes a TCP handshake however busy the server is. So an address without even that gets no extra time.
  */
+import { SILENT_AFTER } from '../failover/choose-primary.js'
 import type { Node } from '../node/node.js'
 import { inBackground } from '../support/in-background.js'
 import { MAX_TIMER_MS } from '../support/kinds.js'
@@ -36,8 +39,11 @@ export class SlowAddress {
     if (node !== primary || node.unanswered === this.#unanswered) return
 
     this.#unanswered = node.unanswered
-    node.silentPolls = node.unanswered === 0 ? 0 : node.silentPolls + 1
-    node.isOnlySlow = this.#failover.isPollLate && node.silentPolls < DEAD_AFTER_POLLS
+    // An earlier outage may have ended while the node was not the primary, and its polls must not count.
+    node.silentPolls = Math.min(node.unanswered, node.silentPolls + 1)
+
+    const isGone = node.lacksHandshake && node.silentPolls >= SILENT_AFTER
+    node.isOnlySlow = this.#failover.isPollLate && !isGone && node.silentPolls < DEAD_AFTER_POLLS
 
     const hasOtherAddress = node.declaredPrimary && nodes.some(({ twinOf }) => twinOf === node)
     if (node.isOnlySlow && hasOtherAddress && !this.#isChecking) void inBackground(() => this.#check(node))

@@ -76,6 +76,8 @@ export class Node {
   silentPolls = 0
   /** @internal Whether the primary misses its polls, but its address is not known to be dead (`execution/slow-address.ts`). */
   isOnlySlow = false
+  /** @internal Whether the monitor has begun to connect, and no TCP handshake has completed since. */
+  lacksHandshake = false
   /** Whether the node may serve: it has answered the last poll, belongs to the cluster, and is no outdated primary. */
   usable = false
   problem: NodeProblem | undefined = { reason: 'has not responded yet' }

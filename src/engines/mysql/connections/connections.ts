@@ -39,6 +39,8 @@ export interface ConnectionsContext extends Pick<LeaseHome, 'positionElsewhere'>
   waitMs(): number
   /** Called when the server has too many connections. Closes Tidemark's other ones, and returns whether there were any. */
   makeRoom(): boolean
+  /** Called when a connection begins to open. */
+  readonly onDial?: ((wire: Wire) => void) | undefined
   /** `hold`: see `EarlyConnection`. */
   check(wire: Wire, hold?: Promise<void>): Promise<Checked>
   /** Whether the connection still leads to the server's current incarnation and role. */
@@ -210,6 +212,7 @@ export class Connections implements LeaseHome {
     }
 
     this.#wires.add(wire)
+    this.#context.onDial?.(wire)
     try {
       const checked = await this.#withDeadline(wire, 'open', () => wire.opened().then(() => check(wire, hold)))
       const lease = new PooledLease(wire, checked, this)

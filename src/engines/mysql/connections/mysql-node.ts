@@ -13,6 +13,7 @@ import { batched } from '../../../core/support/batched.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { MAX_TIMER_MS } from '../../../core/support/kinds.js'
 import { untilAborted } from '../../../core/support/until-aborted.js'
+import { watchHandshake } from '../../sql/watch-handshake.js'
 import type { MysqlNodeSpec } from '../config.js'
 import type { Driver } from '../driver/driver.js'
 import { isServerError, PoolError } from '../driver/driver-errors.js'
@@ -284,6 +285,7 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
       driver,
       clock,
       options,
+      onDial: purpose === 'monitor' ? ({ socket }) => watchHandshake(node, socket) : undefined,
       makeRoom: () => !isOwn && this.own.end(),
       events: isOwn ? undefined : events,
       connectTimeoutMs: spec.connectTimeoutMs,

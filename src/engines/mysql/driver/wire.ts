@@ -41,6 +41,10 @@ export class Wire {
     if (typeof options.password === 'function') void this.#awaitLogin(options.password)
   }
 
+  get socket(): Socket {
+    return this.#socket
+  }
+
   /** Resolves after the login. Rejects with the driver's error. */
   opened(): Promise<void> {
     return new Promise((resolve, reject) => this.connection.connect(error => (error ? reject(error) : resolve())))

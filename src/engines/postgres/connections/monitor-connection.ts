@@ -8,6 +8,7 @@ import type { Node } from '../../../core/node/node.js'
 import type { Observation } from '../../../core/position/timeline.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { loginProviders } from '../../sql/login-providers.js'
+import { watchHandshake } from '../../sql/watch-handshake.js'
 import type { PostgresNodeSpec } from '../config.js'
 import { byDeadline, Dialer, LateError } from '../driver/dialer.js'
 import { type Driver, destroy, processIdOf, setPipelined } from '../driver/driver.js'
@@ -60,7 +61,12 @@ export class MonitorConnection {
     this.#connections = context.connections
     this.#identifier = context.identifier
     this.#clock = context.clock
-    this.#dialer = new Dialer(() => newClient(spec, driver), context.clock, context.connectTimeoutMs)
+    this.#dialer = new Dialer(
+      () => newClient(spec, driver),
+      context.clock,
+      context.connectTimeoutMs,
+      socket => watchHandshake(context.node, socket),
+    )
   }
 
   /** The open connection. `undefined` while there is none. */

@@ -7,6 +7,7 @@
  * own, since the late one may never be answered.
  */
 
+import type { Duplex } from 'node:stream'
 import type pg from 'pg'
 import type { Clock, Timer } from '../../../core/support/clock.js'
 import { type LimitOptions, within } from '../../../core/support/settle-within.js'
@@ -38,14 +39,16 @@ export class Dialer {
   readonly #newClient: () => pg.Client
   readonly #clock: Clock
   readonly #timeoutMs: number
+  readonly #onDial: (socket: Duplex | undefined) => void
   #late: Attempt | undefined
   #current: Attempt | undefined
 
   /** `timeoutMs`: how long a late attempt may go on. */
-  constructor(newClient: () => pg.Client, clock: Clock, timeoutMs: number) {
+  constructor(newClient: () => pg.Client, clock: Clock, timeoutMs: number, onDial: (socket: Duplex | undefined) => void) {
     this.#newClient = newClient
     this.#clock = clock
     this.#timeoutMs = timeoutMs
+    this.#onDial = onDial
   }
 
   /** Resolves to an open connection. Rejects with the driver's error, or with {@link LateError} at the deadline. */
@@ -85,6 +88,8 @@ export class Dialer {
       attempt.isConnected = true
       return client
     })
+    this.#onDial(client.connection?.stream)
+
     const attempt: Attempt = { client, connected, isConnected: false }
     const onBroken = () => {
       if (this.#late === attempt) this.#dropLate()

@@ -1,0 +1,81 @@
+/** The replica was promoted, and the address in `primary` has followed it through a gateway, which then goes silent. */
+import { fork } from 'node:child_process'
+import { once } from 'node:events'
+import { connect } from 'node:net'
+import { join } from 'node:path'
+import { expect, onTestFinished, test } from 'vitest'
+import { tidemark as mysql } from '../../src/engines/mysql/index.js'
+import { tidemark as postgres, type Tidemark } from '../../src/engines/postgres/index.js'
+import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.js'
+import { portOf, SECRET, until, withPort } from '../support/database.js'
+import { describeFlavor } from '../support/mysql-flavors.js'
+
+const BACKLOG = 64
+
+async function startGateway(url: string) {
+  const child = fork(join(import.meta.dirname, 'gateway.mjs'), [String(portOf(url)), String(BACKLOG)], { execArgv: [] })
+  onTestFinished(() => void child.kill('SIGKILL'))
+  const [port] = await once(child, 'message')
+
+  return {
+    url: withPort(url, port),
+    follow: (next: string) => child.send(portOf(next)),
+    /** The kernel still completes handshakes. */
+    freeze: () => child.kill('SIGSTOP'),
+    /** Once the queue of a frozen listener is full, the kernel drops the packets of new connections. */
+    fillQueue() {
+      for (let i = 0; i < 2 * BACKLOG; i++) {
+        const socket = connect(port, '127.0.0.1').on('error', () => {})
+        onTestFinished(() => void socket.destroy())
+      }
+    },
+  }
+}
+
+async function openBehindGateway(cluster: Cluster, open: typeof postgres | typeof mysql) {
+  const gateway = await startGateway(cluster.url('primary'))
+  // On MySQL, a login that times out counts as a refusal.
+  const options = { secret: SECRET, connectTimeoutMs: 600_000, idleAfterMs: 600_000, logger: { warn() {} } }
+  const db = await open({ ...options, primary: gateway.url, replicas: [cluster.url('replica-1')] })
+  onTestFinished(() => db.close())
+
+  const { cluster: known }: Tidemark['core'] = Reflect.get(db, 'core')
+  const [declared, other] = [known.nodes[0]!, known.nodes[1]!]
+  await until(() => declared.usable && other.usable, 'both servers answer')
+
+  async function missedPollsAfter(fault: () => void): Promise<number> {
+    gateway.follow(cluster.url('replica-1'))
+    await until(() => known.primary === declared && declared.usable && other.twinOf === declared, 'the gateway has followed')
+
+    const left = new Promise<number>(resolve => known.onChange(() => known.primary === other && resolve(declared.unanswered)))
+    gateway.freeze()
+    fault()
+    const missedPolls = await left
+
+    await db.session().query('INSERT INTO notes VALUES (1)')
+    return missedPolls
+  }
+  return { gateway, missedPollsAfter }
+}
+
+function testWith(engine: string, start: () => Promise<Cluster>, open: typeof postgres | typeof mysql) {
+  test(`${engine}: an address that drops all packets is left after fewer polls than one that may be slow`, async () => {
+    const cluster = await start()
+    onTestFinished(() => cluster.close())
+    await cluster.query('primary', 'CREATE TABLE notes (id int)')
+    await cluster.caughtUp()
+    const [gone, frozen] = await Promise.all([openBehindGateway(cluster, open), openBehindGateway(cluster, open)])
+    await cluster.stop('primary')
+    await cluster.promote('replica-1')
+
+    const missedPolls = await Promise.all([gone.missedPollsAfter(gone.gateway.fillQueue), frozen.missedPollsAfter(() => {})])
+
+    expect(missedPolls[0]).toBeLessThan(8)
+    expect(missedPolls[1]).toBeGreaterThanOrEqual(8)
+  })
+}
+
+testWith('PostgreSQL', () => startCluster({ replicas: 1 }), postgres)
+describeFlavor('mysql', 'a silent gateway', () => {
+  testWith('MySQL', () => startMysqlCluster({ flavor: 'mysql', replicas: 1 }), mysql)
+})
