@@ -34,8 +34,8 @@ export function sessionOf<S extends HttpSession>(db: HttpDatabase<S>, req: Reque
 }
 
 /**
- * An error handler that responds to a `NotReadyError` with status 503 and `Retry-After`, even if an ORM has wrapped it.
- * Other errors pass unchanged. Use it after the routes.
+ * An error handler that gives a `NotReadyError` the status 503 and `Retry-After`, even if an ORM has wrapped it, and
+ * passes it on for Express to send. Other errors pass unchanged. Use it after the routes.
  */
 export const notReadyHandler: ErrorRequestHandler = (error, _req, _res, next) => {
   next(retryLater(error))
