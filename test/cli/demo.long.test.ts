@@ -2,8 +2,8 @@
 import type { ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import { chmodSync, mkdtempSync, readdirSync, rmSync } from 'node:fs'
-import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
-import type { AddressInfo } from 'node:net'
+import { createServer, IncomingMessage, ServerResponse } from 'node:http'
+import { type AddressInfo, Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
@@ -14,6 +14,7 @@ import { photoRoutes } from '../../src/cli/demo/photo-app.js'
 import type { Store } from '../../src/cli/demo/policies.js'
 import { PRESET_NAMES } from '../../src/cli/demo/presets.js'
 import { POLICY_NAMES, type PolicyName, type Score, Scoreboard } from '../../src/cli/demo/scoreboard.js'
+import { authorOf, rememberPost } from '../../src/cli/demo/visitor.js'
 import { allProcesses, commandLine } from '../../src/testing/process-info.js'
 import { until } from '../support/database.js'
 import { PATIENCE_MS } from '../support/patience.js'
@@ -47,6 +48,15 @@ const startDemo = (...args: string[]) => openDemo(cli, args, { TMPDIR: temporary
 
 const leftProcesses = () => allProcesses().filter(pid => commandLine(pid).includes(temporary))
 const leftFiles = () => readdirSync(temporary).filter(name => name.startsWith('tidemark-cluster-'))
+
+/** The cookies of a visitor who has posted to a demo in this test's own process. */
+function cookiesAfterPost(): string[] {
+  const req = new IncomingMessage(new Socket())
+  const res = new ServerResponse(req)
+  authorOf(req, res)
+  rememberPost(res, { policy: 'tidemark', id: 7, caption: 'Gone', reportedLost: false })
+  return (res.getHeader('Set-Cookie') as string[]).map(cookie => cookie.split(';')[0]!)
+}
 
 describe('the page', () => {
   let demo: ChildProcess
@@ -330,6 +340,19 @@ describe('presets', () => {
   })
 })
 
+test('a photo from an earlier run of the demo does not count as missing', async () => {
+  const { demo, url } = await startDemo('--replicas', '1')
+  onTestFinished(async () => {
+    demo.kill('SIGINT')
+    await once(demo, 'exit')
+  })
+  await fetch(`${url}/settings`, { method: 'POST', body: new URLSearchParams({ policy: 'tidemark' }) })
+
+  const profile = await fetch(`${url}/me`, { headers: { cookie: cookiesAfterPost().join('; ') } })
+
+  expect(await profile.text()).toContain('Your profile, as served by')
+})
+
 describe('a lost write', () => {
   test('is a violation only if it was not reported', async () => {
     const readAs = async (mayLack: boolean, cookies: string) => {
@@ -346,8 +369,7 @@ describe('a lost write', () => {
       const { violations, lostWritesReported } = scoreboard.score('tidemark')
       return { violations, lostWritesReported, page, cookie: response.headers.getSetCookie()[0]?.split(';')[0] ?? '' }
     }
-    const author = 'tidemark-demo-author=0123456789abcdef'
-    const posted = `tidemark-demo-last-post=${encodeURIComponent(JSON.stringify(['tidemark', 7, 'Gone', false]))}`
+    const [author, posted] = cookiesAfterPost()
     const silent = await readAs(false, `${author}; ${posted}`)
     expect(silent).toMatchObject({ violations: 1, lostWritesReported: 0, page: expect.stringContaining('is missing') })
     const reported = await readAs(true, `${author}; ${posted}`)

@@ -15,6 +15,8 @@ const LAST_POST_COOKIE = 'tidemark-demo-last-post'
  * policy of the demo with three regions has cookies of its own.
  */
 const ATTRIBUTES = 'HttpOnly; SameSite=Lax'
+/** Begins both cookies' values. A browser keeps the cookies of earlier runs, whose photos would count as missing. */
+const RUN_PREFIX = `${randomBytes(4).toString('hex')}.`
 
 export interface LastPost {
   /** The policy (way to choose a server) under which the visitor posted. Only reads under it have to show the photo. */
@@ -32,12 +34,12 @@ export interface Visitor {
 }
 
 export function visitorOf(req: IncomingMessage): Visitor {
-  const cookies = new Map(
-    (req.headers.cookie ?? '').split(';').map(pair => {
-      const [name = '', value = ''] = pair.trim().split('=', 2)
-      return [name, value] as const
-    }),
-  )
+  const cookies = new Map<string, string>()
+  for (const pair of (req.headers.cookie ?? '').split(';')) {
+    const [name = '', value = ''] = pair.trim().split('=', 2)
+    if (value.startsWith(RUN_PREFIX)) cookies.set(name, value.slice(RUN_PREFIX.length))
+  }
+
   const author = cookies.get(AUTHOR_COOKIE)
   return {
     author: author !== undefined && /^[0-9a-f]{16}$/.test(author) ? author : undefined,
@@ -50,13 +52,13 @@ export function authorOf(req: IncomingMessage, res: ServerResponse): string {
   const { author } = visitorOf(req)
   if (author !== undefined) return author
   const fresh = randomBytes(8).toString('hex')
-  res.appendHeader('Set-Cookie', `${AUTHOR_COOKIE}=${fresh}; ${ATTRIBUTES}`)
+  res.appendHeader('Set-Cookie', `${AUTHOR_COOKIE}=${RUN_PREFIX}${fresh}; ${ATTRIBUTES}`)
   return fresh
 }
 
 export function rememberPost(res: ServerResponse, { policy, id, caption, reportedLost }: LastPost): void {
   const value = encodeURIComponent(JSON.stringify([policy, id, caption, reportedLost]))
-  res.appendHeader('Set-Cookie', `${LAST_POST_COOKIE}=${value}; ${ATTRIBUTES}`)
+  res.appendHeader('Set-Cookie', `${LAST_POST_COOKIE}=${RUN_PREFIX}${value}; ${ATTRIBUTES}`)
 }
 
 /**
