@@ -36,6 +36,12 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
       'this.#countTime()',
       busyPage('a page of five reads does not wait because of pauses of 600 ms'),
     ],
+    [
+      'request-forgets-lag',
+      'Math.max(bookmark.lagMs, replica.lagMs)',
+      '0',
+      busyPage('an estimate of the lag that drops does not make the wait too short'),
+    ],
     ['export-waits', ' || streamsElsewhere', '', busyPage('no read waits while the primary streams rows to the request')],
   ]),
   ...mutantsOf('src/http/frameworks/login-store.ts', [

@@ -185,7 +185,7 @@ export class Callers {
     // 2. Wait for the replica.
     const { lineage, offset, others } = position
     const expectedMs = node.balanced ? 0 : cluster.expectedWaitMs(node, lineage, offset, clock.now(), others)
-    const budgetMs = Math.min(limitMs, 2 * expectedMs + SLACK_MS)
+    const budgetMs = Math.min(limitMs, 2 * Math.max(expectedMs, bookmark.lagMs) + SLACK_MS)
     if (expectedMs <= budgetMs) await router.waitingRoom.waitForAll(entriesOf(position), budgetMs, signal, replicaTarget(node.id))
 
     // 3. Back off if it is still behind.

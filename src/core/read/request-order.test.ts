@@ -152,6 +152,22 @@ describe('under steady writes, with the first read on the primary,', () => {
     expect((await readPage(8, 150)).at(-1)).toMatchObject({ node: 'b' })
   })
 
+  test('an estimate of the lag that drops does not make the wait too short', async () => {
+    const { db, during, pass, page, read, readPage } = await busyWorld(300)
+    await readPage(4, 150)
+
+    const waits = []
+    for (let reads = 0; reads < 4; reads++) {
+      await during(() => db.session().write([['k', '1']]))
+      Object.assign(db.core.cluster.node('b'), { lagMs: 50, replayRate: undefined })
+      const { node, waitedMs } = await read(page)
+      if (waitedMs! > 50) waits.push(node)
+      await pass(150)
+    }
+
+    expect(waits).toEqual(['b'])
+  })
+
   test('one call to another service does not make a page of eight reads wait', async () => {
     const { db, during, pass, page, read, readPage } = await busyWorld(400)
     await readPage(7)

@@ -102,7 +102,7 @@ export function beginRequestRead(read: WantedRead, { context, latest }: Parts): 
   return isPrimaryOnly ? undefined : new RequestRead(context, latest.callers, bookmark, isBoundToRequest(read, context))
 }
 
-/** From the sixth read on, a pause may double the time. So a loop with pauses soon counts in full, but a single pause does not. */
+/** From the sixth read on, a pause may double the time. So a loop's pauses soon count in full, unlike a quick page's one. */
 function pauseLimitMs({ run, readingMs }: Bookmark): number {
   return run > SHORT_PAGE_READS + 1 ? Math.max(MAX_PAUSE_MS, readingMs) : MAX_PAUSE_MS
 }
@@ -179,6 +179,8 @@ export class RequestRead {
   async #queryIfDue(replica: Node, ceiling: Ceiling, signal: AbortSignal | undefined): Promise<void> {
     const { clock, cluster } = this.#context
     const { bookmark } = this.#read
+    bookmark.lagMs = Math.max(bookmark.lagMs, replica.lagMs)
+
     const limitMs = this.#waitLimitMs(replica)
     const mayHaveArrived = replica.balanced || !cluster.isBehind(replica)
     const isDue = limitMs > 0 ? clock.now() >= bookmark.waitsFrom : mayHaveArrived && clock.now() >= bookmark.queriesFrom
@@ -194,12 +196,12 @@ export class RequestRead {
 
   /** How long the read may wait for `replica`. 0: a wait would be useless, or too long for this request. */
   #waitLimitMs(replica: Node): number {
-    const { run, readingMs, streams = [] } = this.#read.bookmark
+    const { run, readingMs, lagMs, streams = [] } = this.#read.bookmark
     // Each further row from another server raises the ceiling again.
     const streamsElsewhere = [...streams].some(({ node }) => node !== replica)
     if (replica.balanced || streamsElsewhere) return 0
 
-    const isLong = readingMs >= MAX_WAIT_MS || (run > SHORT_PAGE_READS && readingMs >= replica.lagMs)
+    const isLong = readingMs >= MAX_WAIT_MS || (run > SHORT_PAGE_READS && readingMs >= Math.max(lagMs, replica.lagMs))
     // The lag alone would leave no time for the poll that reports the arrival.
     return isLong ? Math.min(MAX_WAIT_MS, 2 * readingMs) : 0
   }

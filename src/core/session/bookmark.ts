@@ -41,6 +41,8 @@ export class Bookmark {
   /** For an HTTP request: how long it has been reading, and up to which time that is counted. */
   readingMs = 0
   countedUntil: number | undefined
+  /** For an HTTP request: the highest lag that it has met. A single estimate can be far too low, and a wait by it would fail. */
+  lagMs = 0
   /** For an HTTP request: when it may next query a ceiling that it does not wait for. */
   queriesFrom = Number.NEGATIVE_INFINITY
   /** The rounds of `Spread` in which the caller has read first and last. */
