@@ -372,6 +372,8 @@ describe('a lost write', () => {
     const [author, posted] = cookiesAfterPost()
     const silent = await readAs(false, `${author}; ${posted}`)
     expect(silent).toMatchObject({ violations: 1, lostWritesReported: 0, page: expect.stringContaining('is missing') })
+    const damaged = await readAs(false, `${author}; ${posted}%`)
+    expect(damaged).toMatchObject({ violations: 0, page: expect.stringContaining('Your profile') })
     const reported = await readAs(true, `${author}; ${posted}`)
     expect(reported).toMatchObject({ violations: 0, lostWritesReported: 1, page: expect.stringContaining('was lost') })
     const later = await readAs(false, `${author}; ${reported.cookie}`)
