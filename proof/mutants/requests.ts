@@ -20,14 +20,14 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/core/read/request-order.ts', [
     [
       'long-page-stays',
-      'run > SHORT_PAGE_READS',
-      'false',
+      '(run > SHORT_PAGE_READS',
+      '(false',
       busyPage('a page of 30 reads returns to a replica that lags by 30 ms'),
     ],
     [
       'short-page-waits',
-      'run > SHORT_PAGE_READS',
-      'true',
+      '(run > SHORT_PAGE_READS',
+      '(true',
       busyPage('a page of four reads does not wait, although it outlasts the lag'),
     ],
     [
