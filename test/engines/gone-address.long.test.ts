@@ -34,7 +34,7 @@ async function startGateway(url: string) {
 
 async function openBehindGateway(cluster: Cluster, open: typeof postgres | typeof mysql) {
   const gateway = await startGateway(cluster.url('primary'))
-  // On MySQL, a login that times out counts as a refusal.
+  // On MySQL, a login that times out could count as a refusal.
   const options = { secret: SECRET, connectTimeoutMs: 600_000, idleAfterMs: 600_000, logger: { warn() {} } }
   const db = await open({ ...options, primary: gateway.url, replicas: [cluster.url('replica-1')] })
   onTestFinished(() => db.close())

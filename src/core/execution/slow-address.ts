@@ -8,7 +8,8 @@
  * a login, or the position query that this class sends on the application's pool. Either choice is safe for the data, because
  * both addresses lead to one incarnation. A failover to another server does not depend on this rule.
  *
- * The kernel completes a TCP handshake however busy the server is. So an address without even that gets no extra time.
+ * The kernel completes TCP handshakes for a busy server, unless its listen queue is full. So a silent address that completes
+ * none gets no extra time.
  */
 import { SILENT_AFTER } from '../failover/choose-primary.js'
 import type { Node } from '../node/node.js'

@@ -102,7 +102,10 @@ export function beginRequestRead(read: WantedRead, { context, latest }: Parts): 
   return isPrimaryOnly ? undefined : new RequestRead(context, latest.callers, bookmark, isBoundToRequest(read, context))
 }
 
-/** From the sixth read on, a pause may double the time. So a loop's pauses soon count in full, unlike a quick page's one. */
+/**
+ * How much of the next pause counts as reading. From the sixth read on, a pause may double the time counted so far. The pauses
+ * of a loop therefore soon count in full, while a single pause adds little to a page whose reads were quick.
+ */
 function pauseLimitMs({ run, readingMs }: Bookmark): number {
   return run > SHORT_PAGE_READS + 1 ? Math.max(MAX_PAUSE_MS, readingMs) : MAX_PAUSE_MS
 }
