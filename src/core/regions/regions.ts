@@ -35,6 +35,7 @@ import type { Cluster } from '../cluster/cluster.js'
 import type { OperatorLog } from '../events/operator-log.js'
 import { Position, type PositionEntry } from '../position/position.js'
 import { splitTimeline } from '../position/timeline.js'
+import { isAppliedOnAll, type WritePolicy } from '../routing/write-policy.js'
 import { type HeardFromRemote, SOMEWHERE } from '../session/causal-history.js'
 import type { RegionWait } from '../session/served-reads.js'
 import type { Session, SessionOptions, Tokens } from '../session/session.js'
@@ -146,6 +147,19 @@ export class Regions {
     if (lookup !== undefined) return lookup.then(async () => (await this.before(session, isRead)) ?? (() => true))
     const missing = this.#missing(session)
     return missing && this.#arrive(session, missing, isRead)
+  }
+
+  /** @internal Warns once if a write's policy seems to include the other regions, which no policy waits for. */
+  notePolicy(policy: WritePolicy): void {
+    const { others, log } = this.#options
+    if (others.length === 0 || !isAppliedOnAll(policy)) return
+
+    const names = others.map(({ name }) => name).join(', ')
+    log.once(
+      'policy-skips-regions',
+      `appliedOn('all') waits only for the servers of this region, so a reader in another region (${names}) can still miss the write. ` +
+        'Pass session.token() to that reader. This is logged once',
+    )
   }
 
   /** Whether {@link before} would wait. */

@@ -86,7 +86,7 @@ export const ACKNOWLEDGE_OPTIONS: Kinds<AcknowledgeOptions> = {
  * - the name of a server
  * - the name of a region, for all of its servers
  * - `any`, for any one replica
- * - `all`, for all replicas
+ * - `all`, for all replicas of the primary that takes the write. Other regions with their own primary are not included
  *
  * An unreachable server counts as not having applied the write. With `all`, every write therefore waits until the timeout
  * while a server is down.
@@ -114,6 +114,11 @@ export function appliedOn(where: string, options: AcknowledgeOptions = {}): Writ
     acknowledgedBy,
     check: cluster => checkNodesNamed(where, cluster),
   }
+}
+
+/** @internal */
+export function isAppliedOnAll({ name }: WritePolicy): boolean {
+  return name === 'appliedOn(all)'
 }
 
 function targetOf(where: string): Target {

@@ -152,6 +152,7 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
     if (held !== undefined) return held.then(policy ? () => this.acknowledged(sessions, position, policy, signal) : note)
 
     if (policy !== undefined) {
+      this.#context.regions?.notePolicy(policy)
       return acknowledge(policy, position, this.#context, signal).then(write => {
         note(write)
         throwUnreached(policy, write)

@@ -3,12 +3,14 @@ import { Registry } from 'prom-client'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { type Tidemark, tidemark } from '../../../src/engines/postgres/index.js'
 import { CREATE_REGION_TABLE } from '../../../src/engines/postgres/regions/region-table.js'
+import { appliedOn, COMMITTED } from '../../../src/index.js'
 import { prometheus } from '../../../src/observe/index.js'
 import { type Regions, startRegions } from '../../../src/testing/index.js'
 import { SECRET } from '../../support/database.js'
 
 let regions: Regions
 let db: Tidemark
+const log: string[] = []
 
 beforeAll(async () => {
   const publications = ['tidemark_regions']
@@ -18,7 +20,7 @@ beforeAll(async () => {
     region: 'eu',
     regions: await regions.addresses('eu'),
     secret: SECRET,
-    logger: { warn: () => {} },
+    logger: { warn: line => log.push(line) },
   })
 })
 
@@ -58,4 +60,17 @@ test('the lag between regions is no longer shown after the canary has stopped', 
 
   await canary.stop()
   expect(db.status()[0]).not.toHaveProperty('regionLag')
+})
+
+test("appliedOn('all') warns once that it leaves out the other region", async () => {
+  await regions.cluster('eu').query('primary', 'CREATE TABLE notes (id int)')
+  const save = writePolicy => db.withOptions({ writePolicy }, () => db.pool.query('INSERT INTO notes VALUES (1)'))
+  const warnings = () => log.filter(line => line.includes('appliedOn'))
+
+  await save(COMMITTED)
+  expect(warnings()).toEqual([])
+
+  await save(appliedOn('all'))
+  await save(appliedOn('all'))
+  expect(warnings()).toEqual([expect.stringContaining('another region (us)')])
 })
