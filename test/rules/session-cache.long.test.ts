@@ -11,7 +11,7 @@ import * as onFastify from '../../src/http/fastify.js'
 import * as onHono from '../../src/http/hono.js'
 import * as onKoa from '../../src/http/koa.js'
 import * as onNode from '../../src/http/node.js'
-import { notReady, replica, sessionCache, stale } from '../../src/index.js'
+import { notReady, primary, replica, sessionCache, stale } from '../../src/index.js'
 import { closing, listening, running } from '../http/apps/app.js'
 import { gate } from '../http/fixtures.js'
 import { until } from '../support/until.js'
@@ -95,6 +95,16 @@ describeRule('the session cache and degraded reads work from an ORM', { except }
       await save(put)
 
       expect(await read()).toBe('loaded')
+    })
+
+    test('a read with the key does not get a value that is put after a rollback and another write', async () => {
+      const { session, put, save, putAndFail } = await author()
+      await expect(save(putAndFail)).rejects.toThrow('undo')
+      await save(() => {})
+      put()
+
+      await session.query(READ, [], { cache: 'note', ladder: [sessionCache({ ttlMs: HOUR_MS }), primary()] })
+      expect(session.lastOutcome?.rung).toBe('primary')
     })
 
     test('a value is not served before its commit', async () => {

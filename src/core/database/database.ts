@@ -187,7 +187,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
       monitor: this.#monitor,
       nodes: this.#byNode,
       lostWriteDetector: new LostWriteDetector(cluster, this.#monitor, readHistory, clock),
-      caches: new SessionCaches(this.#config.sessionCache),
+      caches: new SessionCaches(this.#config.sessionCache, clock),
       configuredLadder: this.#ladder,
       get ladder() {
         return ladder()
@@ -509,6 +509,7 @@ export class Database<L extends Lease, S extends NodeSpec, N extends EngineNode<
     this.#authority?.stop()
     this.#waitingRoom.close()
     this.executor.failover.close()
+    this.executor.context.caches.close()
     const admitting = this.executor.admitAll()
     if (admitting !== undefined) await admitting
     await Promise.all(this.nodes.map(node => node.close()))

@@ -22,7 +22,7 @@ import { Admission } from '../fairness/admission.js'
 import { LatestFences } from '../latest/latest-fences.js'
 import type { Node } from '../node/node.js'
 import type { Position } from '../position/position.js'
-import { keepWritten } from '../read/own-values.js'
+import { keepAfterWrites } from '../read/own-values.js'
 import type { ReadOptions, RouteOptions } from '../read/read-options.js'
 import { ladderFor } from '../read/read-request.js'
 import type { Reading } from '../read/reading.js'
@@ -37,7 +37,6 @@ import type { ReadFacts } from '../session/request-needs.js'
 import type { Session } from '../session/session.js'
 import type { Clock } from '../support/clock.js'
 import { untilAborted } from '../support/until-aborted.js'
-import { allWrites } from '../token/history.js'
 import type { ScopeId } from '../token/scope.js'
 import { Transaction } from '../transaction/transaction.js'
 import { type KeptLease, keepLease } from '../transaction/transaction-start.js'
@@ -164,9 +163,7 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
 
   /** Keeps rows in the session cache, until a replica has applied all that the session has written so far. */
   keepWritten(session: Session, key: string, rows: readonly Record<string, unknown>[]): void {
-    const { author } = session
-    const { here } = session.causal
-    keepWritten({ author, key }, rows, here.uncertain ? undefined : allWrites(here), this.context)
+    keepAfterWrites(session, key, { rows }, this.context)
   }
 
   /**

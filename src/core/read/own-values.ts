@@ -5,11 +5,12 @@ import { type Events, publish } from '../events/events.js'
 import type { Served } from '../events/outcome.js'
 import type { Position } from '../position/position.js'
 import type { CacheEntry } from '../routing/ladder.js'
-import type { KeptWrite, SessionCaches } from '../routing/session-cache.js'
+import type { KeptValue, KeptWrite, SessionCaches } from '../routing/session-cache.js'
 import type { Session } from '../session/session.js'
 import type { Clock } from '../support/clock.js'
+import { deepCopy } from '../support/deep-copy.js'
 import { untilAborted } from '../support/until-aborted.js'
-import { neededBy } from '../token/history.js'
+import { allWrites, neededBy } from '../token/history.js'
 import type { ScopeId } from '../token/scope.js'
 
 export interface OwnValuesContext {
@@ -19,10 +20,7 @@ export interface OwnValuesContext {
 }
 
 /** The part of a result that the session cache keeps: its rows. */
-export type Rows = CacheEntry['rows'] & {
-  /** @internal Set by `rowsToPut`. */
-  readonly put?: CacheEntry['put']
-}
+export type Rows = CacheEntry['rows']
 
 /** A value for the session cache: its key, and how to convert between rows and the result of a statement. */
 export interface OwnValue<R> {
@@ -33,8 +31,14 @@ export interface OwnValue<R> {
 }
 
 /** Converts a cached value into the result that the application expects. */
-export function ownResult<R>(own: OwnValue<R>, { rows }: CacheEntry): R {
-  return own.withRows(copied(rows))
+export function ownResult<R>(own: OwnValue<R>, { rows, put }: CacheEntry): R {
+  // The rows of a value that was put share their nested objects with it, which a reader must not be able to change.
+  return own.withRows(copied(put?.value === undefined ? rows : asRows(deepCopy(put.value))))
+}
+
+/** The rows that a read with `{ cache: key }` gets for a value of `session.put()`. */
+export function asRows(value: unknown): Rows {
+  return Array.isArray(value) ? [...value] : [value as Rows[number]]
 }
 
 /**
@@ -172,13 +176,19 @@ function shows({ floor, position }: CacheEntry, needed: Position): boolean {
  */
 export function keepWritten(
   { author, key, floor }: Pick<KeptWrite, 'author' | 'key'> & Partial<KeptWrite>,
-  rows: Rows | undefined,
+  value: KeptValue | undefined,
   position: Position | undefined,
   { caches, clock }: Pick<OwnValuesContext, 'caches' | 'clock'>,
 ): void {
-  const hasValue = rows !== undefined && (rows.length > 0 || rows.put !== undefined)
+  const hasValue = value !== undefined && (value.rows.length > 0 || value.put !== undefined)
   if (!hasValue || position === undefined) caches.delete(author, key)
-  else caches.put(author, key, { rows: copied(rows), put: rows.put, position, bound: position, floor, storedAt: clock.now() })
+  else caches.put(author, key, { ...value, rows: copied(value.rows), position, bound: position, floor, storedAt: clock.now() })
+}
+
+/** Keeps a value until a replica has applied all that the session has written so far. */
+export function keepAfterWrites({ author, causal }: Session, key: string, value: KeptValue, context: OwnValuesContext): void {
+  const { here } = causal
+  keepWritten({ author, key }, value, here.uncertain ? undefined : allWrites(here), context)
 }
 
 /** Copies the rows, so that a caller who changes them does not change them for others. */

@@ -7,14 +7,14 @@ import type { ExecutionContext } from '../execution/execution-context.js'
 import { fenceOf } from '../routing/fence.js'
 import type { CacheEntry, Ladder, PutValue } from '../routing/ladder.js'
 import { SESSION_CACHE } from '../routing/outcome-of.js'
-import { sessionCache } from '../routing/session-cache.js'
+import { type KeptValue, sessionCache } from '../routing/session-cache.js'
 import type { ReadFacts } from '../session/request-needs.js'
 import type { Session } from '../session/session.js'
 import { deepCopy } from '../support/deep-copy.js'
 import { describeError } from '../support/describe-error.js'
 import { isTokenless, neededBy } from '../token/history.js'
 import type { ScopeId } from '../token/scope.js'
-import { isNewEnough, noteHit, publishCacheUse, type Rows } from './own-values.js'
+import { asRows, isNewEnough, noteHit, publishCacheUse } from './own-values.js'
 
 type Context = ExecutionContext<Lease, EngineNode<Lease>>
 
@@ -40,18 +40,20 @@ const FROM_MEMORY: Omit<Outcome, 'guarantee'> = {
   reroutes: 0,
 }
 
-/** The rows that reads with `{ cache: key }` get. `session.cached()` does not serve them. */
-export function plainRows(value: object): Rows {
-  return Array.isArray(value) ? [...value] : [value as Rows[number]]
-}
+const PUT_WITHOUT_USER =
+  "put() keeps its value only for this request, because the user is not known. Set the middleware's user option, or call " +
+  'session.identify() before put(). This is logged once'
 
-/** The plain rows, together with a copy of the value. Never throws, since the write is done. */
-export function rowsToPut(value: object): Rows {
-  const rows = plainRows(value)
+/** Copies a value for the cache, and warns if no later request can get it. Never throws, since the write is done. */
+export function preparePut(session: Session, value: object, { log }: Context): KeptValue {
+  // Outside a request, the application can keep the session itself for its next read.
+  if (session.user === undefined && session.needs.request !== undefined) log.once('put-without-user', PUT_WITHOUT_USER)
+
   try {
-    return Object.assign(rows, { put: { value: deepCopy(value) } })
+    const copy = deepCopy(value)
+    return { rows: asRows(copy), put: { value: copy } }
   } catch (error) {
-    return Object.assign(rows, { put: { problem: describeError(error) } })
+    return { rows: asRows(value), put: { problem: describeError(error) } }
   }
 }
 

@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { T1, T2 } from '../../../test/core/fixtures.js'
 import { Position } from '../position/position.js'
+import { VirtualClock } from '../support/virtual-clock.js'
 import type { CacheEntry } from './ladder.js'
 import { SessionCaches } from './session-cache.js'
 
@@ -129,5 +130,47 @@ describe('shared loads', () => {
     await expect(failed).rejects.toThrow('cut')
     void caches.loadOnce('ann', 'a', at(5), again.load)
     expect(again.loads).toBe(1)
+  })
+})
+
+describe('expired values', () => {
+  let copies = 0
+
+  /** Uses a new copy of the module, because other tests of this process create rungs with long lifetimes. */
+  async function newCaches() {
+    const path = `./session-cache.ts?copy=${++copies}`
+    const { SessionCaches: Caches, sessionCache } = await import(path)
+    const clock = new VirtualClock()
+    const caches = new Caches({}, clock)
+    const put = (author: string, key: string) => caches.put(author, key, { ...entry(1), storedAt: clock.now() })
+    return { caches, clock, put, sessionCache }
+  }
+
+  test('are freed by one timer, which ends with the last value', async () => {
+    const { caches, clock, put } = await newCaches()
+    put('ann', 'old')
+    put('bob', 'old')
+    await clock.advance(9_000)
+    put('ann', 'new')
+    expect([shown(caches, 'ann', 'old'), clock.pendingTimers]).toEqual([1, 1])
+
+    await clock.advance(3_000)
+    expect([shown(caches, 'ann', 'old'), shown(caches, 'bob', 'old')]).toEqual([undefined, undefined])
+    expect(shown(caches, 'ann', 'new')).toBe(1)
+
+    await clock.advance(10_000)
+    expect([shown(caches, 'ann', 'new'), clock.pendingTimers]).toEqual([undefined, 0])
+  })
+
+  test('stay for as long as any rung may serve them', async () => {
+    const { caches, clock, put, sessionCache } = await newCaches()
+    sessionCache({ ttlMs: 60_000 })
+    sessionCache({ ttlMs: 100 })
+    put('ann', 'a')
+
+    await clock.advance(59_000)
+    expect(shown(caches, 'ann', 'a')).toBe(1)
+    await clock.advance(3_000)
+    expect(shown(caches, 'ann', 'a')).toBeUndefined()
   })
 })

@@ -12,6 +12,7 @@
 import { LRUCache } from 'lru-cache'
 import type { Cluster } from '../cluster/cluster.js'
 import type { Position } from '../position/position.js'
+import { type Clock, systemClock, type Timer } from '../support/clock.js'
 import { MAX_ENTRIES, number } from '../support/kinds.js'
 import { checkOptions } from '../support/options.js'
 import { RecentMap } from '../support/recent-map.js'
@@ -19,8 +20,22 @@ import { isPresent } from './fence.js'
 import type { CacheEntry, Rung } from './ladder.js'
 import { pickReplica } from './pick-replica.js'
 
+const DEFAULT_TTL_MS = 10_000
+
+/** How often expired values are freed, while there are any values. */
+const SWEEP_EVERY_MS = 2_000
+
+/**
+ * The longest `ttlMs` of any rung in this process. A value's lifetime depends on the ladder that *reads* it, which its database
+ * may not have seen yet, so neither the writer nor the database can tell when to free it.
+ */
+let longestTtlMs = DEFAULT_TTL_MS
+
 export interface SessionCacheOptions {
-  /** How long a value may serve. After that, the next rung is tried. Milliseconds, default 10 000. */
+  /**
+   * How long a value may serve. After that, the next rung is tried. Values are freed after the longest `ttlMs` that the process
+   * has set so far, and no sooner than the default. Milliseconds, default 10 000.
+   */
   readonly ttlMs?: number
 }
 
@@ -49,7 +64,9 @@ export interface SessionCacheOptions {
  */
 export function sessionCache(options: SessionCacheOptions = {}): Rung {
   checkOptions('sessionCache()', options, { ttlMs: number({ min: 1 }) })
-  const { ttlMs = 10_000 } = options
+  const { ttlMs = DEFAULT_TTL_MS } = options
+  longestTtlMs = Math.max(longestTtlMs, ttlMs)
+
   return {
     name: 'sessionCache',
     fenced: true,
@@ -106,6 +123,13 @@ export interface KeptWrite {
   readonly floor: Position
 }
 
+/** A value on its way into the cache. */
+export interface KeptValue {
+  readonly rows: CacheEntry['rows']
+  /** @internal Absent if the rows come from a statement. */
+  readonly put?: CacheEntry['put']
+}
+
 interface OwnCache {
   writes: number
   readonly entries: RecentMap<string, CacheEntry>
@@ -116,13 +140,16 @@ interface OwnCache {
 export class SessionCaches {
   readonly #byAuthor: LRUCache<Author, OwnCache>
   readonly #maxEntries: number
+  readonly #clock: Clock
+  #nextSweep: Timer | undefined
 
-  constructor(limits: SessionCacheLimits = {}) {
+  constructor(limits: SessionCacheLimits = {}, clock: Clock = systemClock) {
     const entries = number({ integer: true, min: 1, max: MAX_ENTRIES })
     checkOptions('sessionCache', limits, { maxSessions: entries, maxEntries: entries })
     const { maxSessions = 1_000, maxEntries = 100 } = limits
     this.#byAuthor = new LRUCache({ max: maxSessions })
     this.#maxEntries = maxEntries
+    this.#clock = clock
   }
 
   /** The value that this user (or anonymous session) has cached under `key`; `undefined` when there is none. */
@@ -139,6 +166,8 @@ export class SessionCaches {
     const known = entries.peek(key)
     if (known === undefined || entry.position.includes(known.position)) entries.set(key, entry)
     else if (!known.position.includes(entry.position)) entries.delete(key)
+
+    this.#scheduleSweep()
   }
 
   /** Call this before sending a write whose value is to be cached. {@link isAlone} needs the result. */
@@ -193,6 +222,29 @@ export class SessionCaches {
     }
     result.then(done, done)
     return result
+  }
+
+  /** @internal Frees all values. */
+  close(): void {
+    this.#nextSweep?.cancel()
+    this.#byAuthor.clear()
+  }
+
+  #scheduleSweep(): void {
+    this.#nextSweep ??= this.#clock.setTimer(() => this.#sweep(), SWEEP_EVERY_MS)
+  }
+
+  /** Frees expired values. Their authors stay, because a write in flight relies on the author's count of writes. */
+  #sweep(): void {
+    const expiredUpTo = this.#clock.now() - longestTtlMs
+    this.#nextSweep = undefined
+
+    for (const { entries } of this.#byAuthor.values()) {
+      for (const [key, { storedAt }] of entries.entries()) {
+        if (storedAt <= expiredUpTo) entries.delete(key)
+      }
+      if (entries.size > 0) this.#scheduleSweep()
+    }
   }
 
   #of(author: Author): OwnCache {

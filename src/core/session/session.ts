@@ -36,6 +36,7 @@ import { CausalHistory, SOMEWHERE } from './causal-history.js'
 import { ExpiredWrites, laterOf } from './expired-writes.js'
 import type { Freshness } from './freshness.js'
 import type { LastWrite } from './last-write.js'
+import { PutOrigins } from './put-origins.js'
 import { type ReadFacts, type ReadNeeds, readNeeds, type SessionFacts } from './request-needs.js'
 import { ServedReads } from './served-reads.js'
 import { SessionNeeds } from './session-needs.js'
@@ -100,6 +101,7 @@ export class Session {
   #hasPrimaryPosition = false
   /** The session of which this one is a fork. */
   readonly #origin: Session | undefined
+  #putOrigins: PutOrigins | undefined
   #ended = false
   /** The session of the request that has made this session's request, in the same process. */
   #outer: Session | undefined
@@ -254,6 +256,12 @@ export class Session {
   /** @internal Whose cached values this session may use: its user's. Without a user, its own and those of its copies. */
   get author(): Author {
     return this.#author
+  }
+
+  /** @internal */
+  get putOrigins(): PutOrigins {
+    this.#putOrigins ??= new PutOrigins(this.#origin?.putOrigins)
+    return this.#putOrigins
   }
 
   /** @internal Whom fair queueing counts this session's work against: the user, the request's address, or the session itself. */

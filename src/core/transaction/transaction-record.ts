@@ -8,15 +8,13 @@ import type { EngineNode, Lease } from '../execution/engine.js'
 import { type ExecutionContext, policyOf } from '../execution/execution-context.js'
 import { Position } from '../position/position.js'
 import { keepWritten } from '../read/own-values.js'
-import type { KeptWrite } from '../routing/session-cache.js'
+import type { KeptValue, KeptWrite } from '../routing/session-cache.js'
 import type { WritePolicy } from '../routing/write-policy.js'
 import type { Session } from '../session/session.js'
 import type { ScopeId } from '../token/scope.js'
 import { type Consequences, declaredConsequences } from '../write/consequences.js'
 import { PendingPuts } from './pending-puts.js'
-import type { StatementFacts, Step, StepAnswer } from './transaction-steps.js'
-
-type Rows = StepAnswer<unknown>['rows']
+import type { StatementFacts, Step } from './transaction-steps.js'
 
 export class TransactionRecord<L extends Lease> {
   readonly sessions = new Set<Session>()
@@ -38,7 +36,7 @@ export class TransactionRecord<L extends Lease> {
   readonly #openFor = new Set<Session>()
   #isReadOnly = false
   /** Rows for the session cache (the user's own recent values). They enter it if the transaction commits. */
-  #staged: { readonly write: KeptWrite; readonly rows: Rows }[] = []
+  #staged: { readonly write: KeptWrite; readonly value: KeptValue | undefined }[] = []
 
   constructor(context: ExecutionContext<L, EngineNode<L>>) {
     this.#context = context
@@ -107,9 +105,9 @@ export class TransactionRecord<L extends Lease> {
   }
 
   /** Keeps rows until the transaction ends. */
-  stage(session: Session, key: string, rows: Rows): void {
+  stage(session: Session, key: string, value: KeptValue | undefined): void {
     // The statement has run already. So the primary's present position does not tell which writes it has seen.
-    this.#staged.push({ write: this.#context.caches.begin(session.author, key, Position.zero), rows })
+    this.#staged.push({ write: this.#context.caches.begin(session.author, key, Position.zero), value })
   }
 
   /**
@@ -119,11 +117,11 @@ export class TransactionRecord<L extends Lease> {
   takeStaged(): (position: Position | undefined) => void {
     const context = this.#context
     // Check for other writes of this user first: once recorded, this commit would count as one of them.
-    const staged = this.#staged.map(({ write, rows }) => ({ write, rows: context.caches.isAlone(write) ? rows : undefined }))
+    const staged = this.#staged.map(({ write, value }) => ({ write, value: context.caches.isAlone(write) ? value : undefined }))
     this.#staged = []
 
     return position => {
-      for (const { write, rows } of staged) keepWritten(write, rows, position, context)
+      for (const { write, value } of staged) keepWritten(write, value, position, context)
     }
   }
 

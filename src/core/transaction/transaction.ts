@@ -38,6 +38,7 @@ import type { Position } from '../position/position.js'
 import { noteLackingRead } from '../read/read-on-primary.js'
 import { RequestRead, requestBookmarkOf, requestSourceOf } from '../read/request-order.js'
 import { NotServedError } from '../routing/not-served-error.js'
+import type { KeptValue } from '../routing/session-cache.js'
 import type { WritePolicy } from '../routing/write-policy.js'
 import { type Bookmark, type Seen, type Source, sourceOf } from '../session/bookmark.js'
 import type { LastWrite } from '../session/last-write.js'
@@ -268,7 +269,12 @@ export class Transaction<L extends Lease, K extends L = L> {
 
   /** Puts rows into the session cache (the user's own recent values) if the open transaction commits. */
   keepWhenCommitted(session: Session, key: string, rows: readonly Record<string, unknown>[] | undefined): void {
-    this.#record.stage(session, key, rows)
+    this.putWhenCommitted(session, key, rows && { rows })
+  }
+
+  /** @internal Like {@link keepWhenCommitted}, also for a value of `session.put()`. */
+  putWhenCommitted(session: Session, key: string, value: KeptValue | undefined): void {
+    this.#record.stage(session, key, value)
   }
 
   /** Gives the connection back. Call it once. `discard`: the connection is closed, not reused. Default false. */

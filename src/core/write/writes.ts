@@ -406,7 +406,7 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
 
     if (cacheWrite !== undefined) {
       const rows = isAlone && result !== undefined ? options.own?.rowsOf(result) : undefined
-      keepWritten(cacheWrite, rows, captured, this.#context)
+      keepWritten(cacheWrite, rows && { rows }, captured, this.#context)
     }
     return stored
   }

@@ -25,6 +25,7 @@
  * has a transaction that may not need the primary after all.
  */
 import type { Scope } from '../../core/execution/execution-context.js'
+import type { KeptValue } from '../../core/routing/session-cache.js'
 import { COMMITTED } from '../../core/routing/write-policy.js'
 import { Bookmark } from '../../core/session/bookmark.js'
 import type { Session } from '../../core/session/session.js'
@@ -180,8 +181,8 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   }
 
   /** Puts rows into the session cache (the user's own recent values) if a transaction is open, and commits. */
-  keepWhenCommitted(session: Session, key: string, rows: readonly Record<string, unknown>[]): void {
-    if (this.inTransaction) this.#connection.transaction.keepWhenCommitted(session, key, rows)
+  keepWhenCommitted(session: Session, key: string, value: KeptValue): void {
+    if (this.inTransaction) this.#connection.transaction.putWhenCommitted(session, key, value)
   }
 
   /** Takes a connection, and enters the state for it. `plain`: the transaction that begins there, if it lacks READ ONLY. */

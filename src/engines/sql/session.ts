@@ -1,11 +1,11 @@
 /** Sessions of an SQL engine, with their pools and transactions. */
 import type { Scope } from '../../core/execution/execution-context.js'
-import { findPutValue, plainRows, rowsToPut } from '../../core/read/put-values.js'
+import { keepAfterWrites } from '../../core/read/own-values.js'
+import { findPutValue, preparePut } from '../../core/read/put-values.js'
 import { Session, type SessionContext, type SessionOptions, type Tokens } from '../../core/session/session.js'
 import { TidemarkError } from '../../core/support/errors.js'
 import { CALLBACK, TEXT } from '../../core/support/kinds.js'
 import { checkOptions } from '../../core/support/options.js'
-import { hasRolledBack, isLastWriteRolledBack, openTransactionsOf } from '../../core/transaction/pending-puts.js'
 import type { SqlCheckout } from './checkout.js'
 import {
   type QueryOptions,
@@ -102,21 +102,21 @@ export abstract class SqlSession<T extends SessionTypes> extends Session {
    * it to reads with `{ cache: key }`. Other users cannot read it, and the cache's size is limited.
    *
    * Inside a transaction, the value is kept only if the transaction commits. In an ORM's transaction, call this after the last
-   * write. Nothing is kept while the session has several transactions open, or if its last write was rolled back. After any
-   * rolled-back write, {@link cached} serves only those new values that are put inside {@link transaction}.
+   * write. Nothing is kept while the session has several transactions open. After a rolled-back write, the session keeps
+   * only values that are put inside {@link transaction}.
    */
   put(key: string, value: CachedValue): void {
-    const { executor } = this.#context.statements
+    const { context } = this.#context.statements.executor
     const own = this.#transactions.at(-1)
-    const [open, ...others] = openTransactionsOf(this)
+    const [open, ...others] = this.putOrigins.open
 
-    executor.context.caches.delete(this.author, key)
-    if (others.length > 0) return
+    context.caches.delete(this.author, key)
+    const mayBeRolledBack = others.length > 0 || (own === undefined && this.putOrigins.hasRolledBack)
+    if (mayBeRolledBack) return
 
-    const rowsOf = hasRolledBack(this) ? plainRows : rowsToPut
     if (own !== undefined) own.put(key, value)
-    else if (open !== undefined) open.add(this, key, rowsOf(value))
-    else if (!isLastWriteRolledBack(this)) executor.keepWritten(this, key, rowsOf(value))
+    else if (open !== undefined) open.add(this.author, key, preparePut(this, value, context))
+    else keepAfterWrites(this, key, preparePut(this, value, context), context)
   }
 
   /**
@@ -165,7 +165,7 @@ export abstract class SqlSession<T extends SessionTypes> extends Session {
         return client.run(input, values, own === undefined ? inherited : { ...inherited, ...own })
       },
       put: (key, value) => {
-        client.keepWhenCommitted(this, key, rowsToPut(value))
+        client.keepWhenCommitted(this, key, preparePut(this, value, this.#context.statements.executor.context))
       },
     }
     let result: R

@@ -229,16 +229,50 @@ describe('cached()', () => {
     expect(await cachedOf(session)).toBe('loaded')
   })
 
-  test('loads after a rollback and another write, unlike a read with the key', async () => {
-    const session = await authorWho({ id: 1 })
-    const client = await session.pool.connect()
-    onTestFinished(() => client.release())
+  test.each(['the session', 'a fork'])(
+    'loads after a rollback in %s and another write, like a read with the key',
+    async where => {
+      const session = await authorWho({ id: 1 })
+      const client = await (where === 'a fork' ? session.fork() : session).pool.connect()
+      onTestFinished(() => client.release())
 
-    for (const sql of ['BEGIN', TOUCH, 'ROLLBACK', TOUCH]) await client.query(sql)
-    session.put('key', { id: 2 })
+      for (const sql of ['BEGIN', TOUCH, 'ROLLBACK']) await client.query(sql)
+      await session.query(TOUCH)
+      session.put('key', { id: 2 })
 
-    expect(await cachedOf(session)).toBe('loaded')
-    expect((await session.query(NAME, [19], { cache: 'key' })).rows).toEqual([{ id: 2 }])
+      expect(await cachedOf(session)).toBe('loaded')
+      expect((await session.query(NAME, [19], { cache: 'key' })).rows).toEqual([{ name: 'old' }])
+
+      await session.transaction(transaction => transaction.query(TOUCH).then(() => session.put('key', { id: 3 })))
+      expect(await cachedOf(session)).toEqual({ id: 3 })
+    },
+  )
+
+  test('shares one copy with reads with the key, which can change neither', async () => {
+    const value = { tags: ['sea'] }
+    const session = await authorWho(value)
+    const read = async () => (await session.query(NAME, [19], { cache: 'key' })).rows[0]
+    value.tags.push('by the writer')
+    const first = await read()
+    first.tags.push('by a reader')
+
+    expect([await read(), await cachedOf(session)]).toEqual([{ tags: ['sea'] }, { tags: ['sea'] }])
+  })
+
+  test('warns once of a put() in a request without a user', async () => {
+    const log: string[] = []
+    const logging = await openDatabase(cluster, { logger: { warn: line => log.push(line) } })
+    onTestFinished(() => logging.close())
+    const requestOf = user => tokenExchange<PostgresSession>(logging)(new Headers(), { method: 'POST', user }).session
+    const warnings = () => log.filter(line => line.includes('put()'))
+
+    requestOf('ann').put('key', {})
+    logging.session().put('key', {})
+    expect(warnings()).toEqual([])
+
+    requestOf(undefined).put('key', {})
+    requestOf(undefined).put('key', {})
+    expect(warnings()).toEqual([expect.stringContaining("the middleware's user option")])
   })
 
   test('rejects a missing loader, even if it has the value', async () => {
