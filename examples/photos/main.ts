@@ -1,4 +1,4 @@
-// `npx tsx examples/photos/main.ts` starts the photo app with its own primary and a lagging replica.
+// `npm run photos` starts the photo app with its own primary and a lagging replica.
 import { randomUUID } from 'node:crypto'
 import { startCluster } from 'tidemark/testing'
 import { createApp } from './app.js'

@@ -1,6 +1,9 @@
 /** `examples/photos` in Chromium. Each test starts on the page of a photo that the paused replica lacks. */
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { createInterface } from 'node:readline'
 import type { Browser, Page } from 'playwright-core'
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest'
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, onTestFinished, test } from 'vitest'
 import { createApp } from '../../examples/photos/app.js'
 import { SETUP } from '../../examples/photos/schema.js'
 import { fastest, sessionCache } from '../../src/index.js'
@@ -92,4 +95,16 @@ describe.skipIf(chromiumMissing)('the photo app', () => {
 
     expect(await page.getByRole('listitem').innerText()).toBe(`Shared with you: ${caption}`)
   })
+})
+
+test('npm run photos starts the app with its own cluster', async () => {
+  const env = { ...process.env, PORT: '0', npm_config_offline: 'true' }
+  const npm = spawn('npm', ['run', '--silent', 'photos'], { env, detached: true, stdio: ['ignore', 'pipe', 'inherit'] })
+  onTestFinished(async () => {
+    process.kill(-npm.pid!, 'SIGINT')
+    await once(npm, 'close')
+  })
+
+  const [line] = await once(createInterface(npm.stdout), 'line')
+  expect((await fetch(/http\S+/.exec(line)![0])).status).toBe(200)
 })

@@ -1,0 +1,123 @@
+/** Runs the code in the README's table of patterns inside the README's own program. */
+import { spawn } from 'node:child_process'
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { CookieJar } from 'tough-cookie'
+import { afterAll, beforeAll, beforeEach, expect, onTestFinished, test } from 'vitest'
+import { type Cluster, startCluster } from '../../src/testing/index.js'
+import { freePort } from '../../src/testing/network/free-port.js'
+import { SECRET } from '../support/database.js'
+import { PROJECT } from './compiled-blocks.js'
+
+const README = readFileSync(join(PROJECT, 'README.md'), 'utf8')
+const PROGRAM = /```js no-run\n(.*?)```/s.exec(README)![1]!
+const WRITE = /db\.pool\.query\("INSERT.*\)/.exec(PROGRAM)![0]
+const READ = "(await db.pool.query('SELECT * FROM photos')).rows"
+const PHOTO = { author: 'ada', caption: 'low tide' }
+
+/** Longer than the default timeout of a write policy. */
+const LAG_MS = 1_200
+
+let cluster: Cluster
+
+beforeAll(async () => {
+  cluster = await startCluster({ replicas: 2 })
+  await cluster.query('primary', 'create table photos (author text, caption text)')
+})
+afterAll(() => cluster?.close())
+
+beforeEach(async () => {
+  await cluster.lag('replica-1', 0)
+  for (const replica of cluster.replicas) await cluster.resume(replica)
+  await cluster.query('primary', 'delete from photos')
+  await cluster.caughtUp()
+})
+
+/** The pieces of code in the last cell of a pattern's row. */
+function codeOf(pattern: string): string[] {
+  const row = README.split('\n').find(line => line.startsWith(`| [${pattern}](`))!
+  const cell = row.split('|').at(-2)!
+  return [...cell.matchAll(/`(.*?)`/g)].map(([, code]) => code!)
+}
+
+const withOption = (option: string) => ({ 'await tidemark({': `await tidemark({ ${option},` })
+
+/** Starts the program with these replacements, and opens its first page in a client with a cookie jar. */
+async function start(changes: Record<string, string>, replicas = ['replica-1']) {
+  let program = PROGRAM
+  for (const [before, after] of Object.entries(changes)) {
+    expect(program).toContain(before)
+    program = program.replace(before, after)
+  }
+
+  const env = {
+    PORT: String(await freePort()),
+    PRIMARY_URL: cluster.url('primary'),
+    REPLICA_URL: replicas.map(name => cluster.url(name)).join(),
+    TIDEMARK_SECRET: SECRET,
+  }
+  const child = spawn(process.execPath, ['--input-type=module', '--eval', program], { cwd: PROJECT, env, stdio: 'ignore' })
+  onTestFinished(() => void child.kill())
+
+  const url = `http://127.0.0.1:${env.PORT}/`
+  const jar = new CookieJar()
+  async function send(method: string): Promise<Response> {
+    const response = await fetch(url, { method, redirect: 'manual', headers: { cookie: await jar.getCookieString(url) } })
+    for (const cookie of response.headers.getSetCookie()) await jar.setCookie(cookie, url)
+    return response
+  }
+
+  const photos = async () => (await send('GET')).json()
+  await expect.poll(photos).toEqual([])
+  return { url, send, photos, post: async () => (await send('POST')).status }
+}
+
+test.each([
+  ['Tokens', (code: string) => ({ 'express().use(readYourWrites(db))': `express()\n${code}` })],
+  ['Sticky routing', withOption],
+])('%s: the author sees a photo that the replica lacks', async (pattern, changesFor) => {
+  const { post, photos } = await start(changesFor(codeOf(pattern)[0]!))
+  await cluster.pause('replica-1')
+
+  expect(await post()).toBe(303)
+  expect(await photos()).toEqual([PHOTO])
+})
+
+test('Quorums: everybody sees a write on three servers, and a write fails without a majority', async () => {
+  const { post, url } = await start(withOption(codeOf('Quorums')[0]!), [...cluster.replicas])
+  await cluster.pause('replica-1')
+
+  // As the README says, a write also fails while a busy machine delays the majority for over a second.
+  await expect.poll(post).toBe(303)
+  expect(await (await fetch(url)).json()).toContainEqual(PHOTO)
+
+  await cluster.pause('replica-2')
+  expect(await post()).toBe(500)
+})
+
+test('Session cache: the next page comes from memory', async () => {
+  const [middleware, put, cached] = codeOf('Session cache')
+  const { post, send } = await start({
+    'readYourWrites(db)': middleware!,
+    [WRITE]: `${WRITE}\nconst photos = await load()\n${put}`,
+    [READ]: cached!,
+    'app.listen(': `const load = async () => ${READ}\napp.listen(`,
+  })
+  await cluster.pause('replica-1')
+
+  expect(await post()).toBe(303)
+  const page = await send('GET')
+  expect([page.headers.get('Tidemark-Freshness'), await page.json()]).toEqual(['cached', [PHOTO]])
+})
+
+test('Held writes: the lagging replica has the photo when the POST returns', async () => {
+  const [imports, held] = codeOf('Held writes')
+  const { post } = await start({
+    'import express': `${imports}\nimport express`,
+    [`await ${WRITE}`]: `const save = () => ${WRITE}\n${held}`,
+  })
+  await cluster.lag('replica-1', LAG_MS)
+
+  expect(await post()).toBe(303)
+  expect(await cluster.query('replica-1', 'select * from photos')).toEqual([PHOTO])
+})
