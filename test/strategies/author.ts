@@ -8,6 +8,8 @@ export interface Row {
   readonly strategy: string
   readonly writer: AppProcess
   readonly reader: AppProcess
+  /** Starts a process with the preset's own timeouts. Absent if the strategy is no preset. */
+  startUnchanged?(): Promise<AppProcess>
   /** The table's word for the server that an outcome names. */
   serverOf(node: string): string
 }

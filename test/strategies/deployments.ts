@@ -39,7 +39,9 @@ export async function oneCluster(start: typeof startCluster): Promise<Deployment
   const rows: Row[] = []
   for (const strategy of IN_ONE_CLUSTER) {
     const open = () => startProcess(cluster.url('primary'), { nodes, ...configOf(strategy) })
-    rows.push({ strategy, writer: await open(), reader: await open(), serverOf })
+    const startPreset = () => startProcess(cluster.url('primary'), { nodes, preset: strategy })
+    const startUnchanged = strategy === 'Commit wait' ? undefined : startPreset
+    rows.push({ strategy, writer: await open(), reader: await open(), startUnchanged, serverOf })
   }
 
   async function withoutReplication(write: () => Promise<unknown>): Promise<void> {

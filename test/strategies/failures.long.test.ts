@@ -3,11 +3,12 @@ import { describe, expect, test } from 'vitest'
 import { startCluster } from '../../src/testing/index.js'
 import { IN_ONE_CLUSTER, IN_REGIONS, oneCluster, twoRegions } from './deployments.js'
 import { FAILURES, testFailures } from './failures.js'
+import { ALL_REPLICAS_LAG } from './lagging-replicas.js'
 import { MANUAL_COLUMNS, MANUAL_ROWS } from './manual-table.js'
 
 test('the manual has exactly the rows and columns that are tested', () => {
   expect([...MANUAL_ROWS].sort()).toEqual([...IN_ONE_CLUSTER, ...IN_REGIONS].sort())
-  expect(MANUAL_COLUMNS).toEqual(FAILURES.flatMap(({ columns }) => Object.keys(columns)))
+  expect(MANUAL_COLUMNS).toEqual([ALL_REPLICAS_LAG, ...FAILURES.flatMap(({ columns }) => Object.keys(columns))])
 })
 
 describe('one cluster, on PostgreSQL', () => testFailures(IN_ONE_CLUSTER, () => oneCluster(startCluster)))

@@ -6,6 +6,7 @@ import { PATIENCE_MS } from '../support/patience.js'
 import { until } from '../support/until.js'
 import { Author } from './author.js'
 import type { Deployment } from './deployments.js'
+import { ALL_REPLICAS_LAG, expectCellUnderLag } from './lagging-replicas.js'
 import { manualCell } from './manual-table.js'
 import { skipTime } from './site.js'
 
@@ -98,6 +99,12 @@ export function testFailures(strategies: readonly string[], deploy: () => Promis
   afterAll(async () => {
     await Promise.all(deployment?.rows.flatMap(({ writer, reader }) => [writer.close(), reader.close()]) ?? [])
     await deployment?.close()
+  })
+
+  test.each(strategies)(`${ALL_REPLICAS_LAG}: %s`, async strategy => {
+    await repair(deployment)
+    const row = deployment.rows.find(each => each.strategy === strategy)!
+    await expectCellUnderLag(deployment, row, manualCell(strategy, ALL_REPLICAS_LAG))
   })
 
   for (const { columns, cause } of FAILURES) {

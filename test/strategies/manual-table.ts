@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs'
 
 const page = readFileSync(new URL('../../docs/advanced/strategies.md', import.meta.url), 'utf8')
-const lines = /^\| Strategy \| Paused replica .*(\n\|.*)+/m.exec(page)![0].split('\n')
+const lines = /^\| Strategy \| All replicas lag .*(\n\|.*)+/m.exec(page)![0].split('\n')
 
 const withoutMarkup = (cell: string) => cell.replace(/\]\(.*\)|[[`*]/g, '').trim()
 const [header, , ...rows] = lines.map(line => line.split('|').slice(1, -1).map(withoutMarkup))
