@@ -17,9 +17,9 @@ jobs:
       fail-fast: false
       matrix:
         script: ['test:nightly', proof]
-    # As in ci.yml: many tests need PgBouncer and HAProxy.
+    # As in ci.yml: many tests need PgBouncer and HAProxy. That workflow covers the oldest supported Node.
     container:
-      image: node:20-bookworm
+      image: node:24-bookworm
       options: --init --shm-size 1g
     steps:
       - uses: actions/checkout@v4
