@@ -83,7 +83,8 @@ function headline(saved, paid) {
   return [
     unleashImage(saved, 'docs/pictures/unleash.svg'),
     where(saved, 'docs/data/unleash.json'),
-    `The price is CPU, latency and memory in the application. The ranges are those of ${paid.rounds} rounds.`,
+    'The price is CPU, latency and memory in the application, which `npm run bench -- unleash-cost` measures.\n' +
+      `The ranges are those of ${paid.rounds} rounds, and peak memory is a single sample.`,
     costs(withoutBaseline(paid, 'series')),
     where(paid, 'docs/data/unleash-cost.json'),
   ].join('\n\n')

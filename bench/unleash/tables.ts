@@ -9,7 +9,6 @@ const COLUMNS: readonly Column[] = [
   ["Primary's CPU", ({ primary }) => `${withRange((share: number) => count(share * 100), primary.median, primary)} %`],
   ['Uncorrected, ms/s', row => count(row.primaryCpu)],
   ['Replica reads', row => percent(row.replicaShare)],
-  ["Application's CPU", row => percent(row.app)],
   ['Missed writes', row => `${row.missed} of ${row.checked}`],
   ['Errors', row => count(row.errors)],
 ]

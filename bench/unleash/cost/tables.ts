@@ -11,14 +11,14 @@ const share = (figure: Figure) => `${withRange((value: number) => count(value * 
 const latency = (figure: Figure | null) => (figure === null ? 'saturated' : withRange(count, figure.overall, figure))
 
 const COSTS: readonly Column[] = [
-  ["Application's CPU", row => share(row.appCpu)],
+  ["Primary's CPU", row => share(row.primaryCpu)],
+  ["Application's main thread, CPU", row => share(row.mainThreadCpu)],
   ['Median read, ms', row => latency(row.readMs)],
   ['Median write, ms', row => latency(row.writeMs)],
   ['Peak memory, MB', row => count(row.peakMb)],
 ]
 const DETAILS: readonly Column[] = [
-  ["Main thread's CPU", row => share(row.mainThreadCpu)],
-  ["Primary's CPU", row => share(row.primaryCpu)],
+  ["Whole process's CPU", row => share(row.appCpu)],
   ['Reads on the primary', row => share(row.readsOnPrimary)],
 ]
 
