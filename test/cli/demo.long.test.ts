@@ -155,6 +155,18 @@ describe('the page', () => {
     expect(await visitor.get(`/dashboard/${name}/`)).toContain('Topology')
   })
 
+  test.each(['sessions', 'commit-wait'])('the dashboard with %s has a canary, and no warning about mixed modes', async name => {
+    const events = await fetch(`${url}/dashboard/${name}/events`)
+    let seen = ''
+    for await (const chunk of events.body!.pipeThrough(new TextDecoderStream())) {
+      seen += chunk
+      if (/"warnings".*\n/.test(seen)) break
+    }
+
+    expect(seen).toContain('"replica db-2"')
+    expect(seen).not.toContain('without commit wait')
+  })
+
   test('a photo posted under one policy is not held against another', async () => {
     await settings({ policy: 'any replica', reset: '1' })
     const author = new Browser(url, NO_SIGNAL)
@@ -256,6 +268,14 @@ describe('a failover', () => {
   const promote = () => fetch(`${url}/promote`, { method: 'POST' })
   const tidemarkScore = async () => (await state()).scores[2]!
 
+  /** Posts once the primary is dead, because a write that is in flight when it dies must fail. */
+  async function expectPostToWait(earlierPromotions: number): Promise<void> {
+    const hasDied = ({ down, failover }: DemoState) => down.length > 0 || failover.promotions > earlierPromotions
+    await until(async () => hasDied(await state()), 'the primary is dead', POLL.timeout)
+
+    expect(await new Browser(url, NO_SIGNAL).post('/photos', { caption: 'Meanwhile' })).toContain('Your photo is here')
+  }
+
   /** Posts and looks until told to end, whatever the answers are. */
   function load(): () => Promise<void> {
     let ended = false
@@ -275,7 +295,7 @@ describe('a failover', () => {
     }
   }
 
-  test('under load, requests fail, but no author misses a photo with Tidemark; then further failovers, until no replica is left', async () => {
+  test('under load, a post waits for the new primary, and no author misses a photo with Tidemark', async () => {
     await settings({ policy: 'tidemark' })
     expect(await state()).toMatchObject({ preset: 'token-fence', primary: 'db-1', down: [] })
     const stop = load()
@@ -283,6 +303,7 @@ describe('a failover', () => {
     const promoted = promote()
     await expect.poll(async () => (await state()).failover.blocked, POLL).toMatch(/being promoted/)
     expect((await promote()).status).toBe(409)
+    await expectPostToWait(0)
     expect((await promoted).status).toBe(200)
     const { writes, ownReads } = await tidemarkScore()
     await expect.poll(async () => (await tidemarkScore()).writes, POLL).toBeGreaterThan(writes + 3)
@@ -291,13 +312,16 @@ describe('a failover', () => {
     const { primary, failover, scores } = await state()
     expect([/^db-[23]$/.test(primary), failover.promotions]).toEqual([true, 1])
     expect(failover.story).toMatch(/^“db-1” was killed and “db-[23]” promoted: no primary for \d+\.\d s\./)
-    expect([scores[2]!.violations, scores[2]!.failedRequests > 0]).toEqual([0, true])
+    expect(scores[2]!.violations).toBe(0)
     expect(stderr.split('\n').length).toBeLessThan(20)
   })
 
   test('and another, with every policy served by what is left; without a replica the button says why', async () => {
     await expect.poll(async () => (await state()).failover.blocked, POLL).toBeNull()
-    expect((await promote()).status).toBe(200)
+    await settings({ policy: 'primary' })
+    const promoted = promote()
+    await expectPostToWait(1)
+    expect((await promoted).status).toBe(200)
     const { failover, down } = await state()
     expect(failover.promotions).toBe(2)
     for (const policy of POLICY_NAMES) {
@@ -359,7 +383,7 @@ describe('a lost write', () => {
       const scoreboard = new Scoreboard(['tidemark'], ['primary'])
       const store: Store = { write: async () => [], read: async () => ({ rows: [], node: 'primary', mayLack }) }
       const handle = (req: IncomingMessage, res: ServerResponse) =>
-        photoRoutes['GET /me']!(req, res, store, { policy: 'tidemark', scoreboard, primary: 'primary' })
+        photoRoutes['GET /me']!(req, res, store, { policy: 'tidemark', scoreboard, primary: () => 'primary' })
       const server = createServer(handle).listen(0, '127.0.0.1')
       await once(server, 'listening')
       const { port } = server.address() as AddressInfo
@@ -388,7 +412,7 @@ describe('the end', () => {
   ] as const)('after %s no server and no file is left, while people watch', async (signal, code) => {
     const { demo, url } = await startDemo('--replicas', '1')
     expect(leftProcesses()).not.toEqual([])
-    expect(leftFiles()).toHaveLength(1)
+    expect(leftFiles()).toHaveLength(2)
     const watching = (await fetch(`${url}/events`)).text().catch(() => 'cut')
     const exited = once(demo, 'exit')
     demo.kill(signal)
@@ -400,7 +424,7 @@ describe('the end', () => {
   test('Ctrl-C while the servers start ends that too', async () => {
     const demo = cli.start(['demo', '--port', '0'], { TMPDIR: temporary })
     const exited = once(demo, 'exit')
-    await expect.poll(leftFiles, POLL).toHaveLength(1)
+    await expect.poll(leftFiles, POLL).toHaveLength(2)
     demo.kill('SIGINT')
     expect(await exited).toEqual([130, null])
     expect([leftProcesses(), leftFiles()]).toEqual([[], []])

@@ -9,15 +9,10 @@ export const COMMIT_WAIT_CONFIG = {
   guarantee: 'commit-wait',
   // The policies take turns. After an idle time, writes would first wait for every replica again.
   idleAfterMs: 60_000,
-  // Lagging replicas are the point of the demo, and the database of the sessions reports all other problems.
+  // Lagging replicas are the point of the demo, so its warnings appear only on its dashboard.
   logger: { warn: () => {} },
 } as const satisfies Partial<ToolConfig>
 
 export function commitWaitPolicy(db: ToolDatabase): Policy<PolicyName> {
   return { name: 'commit wait', listener: throughTidemark(db) }
-}
-
-/** Whether a warning says that commit wait can miss the writes of sessions. The demo compares each policy only with itself. */
-export function isAboutMixedModes(warning: string): boolean {
-  return warning.includes('writes without commit wait')
 }

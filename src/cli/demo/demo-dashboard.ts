@@ -1,13 +1,20 @@
 /** Serves the real dashboard of each of a demo's databases, under `/dashboard/<name>/`. */
 import { type Dashboard, dashboard, type ShownDatabase } from '../../dashboard/dashboard.js'
 import { toNodeListener } from '../../dashboard/node-listener.js'
+import { CANARY_DEFAULTS, type Canary, type CanaryOptions } from '../../engines/sql/canary.js'
 import type { ToolDatabase } from '../../verify/engines/tool-engine.js'
 import { type Html, html } from './html.js'
+import { MAX_LAG_MS } from './lagging-cluster.js'
 import type { Handler } from './web-server.js'
 
 /** Every engine opens a complete database. `ToolDatabase` only names the members that `tidemark verify` uses. */
-export function dashboardOf(db: ToolDatabase): Dashboard {
-  return dashboard(db as ToolDatabase & ShownDatabase)
+type CompleteDatabase = ToolDatabase & ShownDatabase & { canary(options: CanaryOptions): Canary }
+
+/** Also starts the canary, whose results the dashboard shows. It runs until `db` is closed. */
+export function startDashboard(db: ToolDatabase): Dashboard {
+  const complete = db as CompleteDatabase
+  complete.canary({ timeoutMs: MAX_LAG_MS + CANARY_DEFAULTS.timeoutMs })
+  return dashboard(complete)
 }
 
 /** The handler for a route such as `GET /dashboard/eu/app.js`. `undefined`: the route belongs to no dashboard. */

@@ -1,10 +1,14 @@
 /** What the photo application needs of each kind of database. */
 import { requireDriver as requireMysql } from '../../engines/mysql/driver/driver.js'
+import { canaryTable as mysqlCanary } from '../../engines/mysql/tables/canary-table.js'
 import { requireDriver as requirePg } from '../../engines/postgres/driver/driver.js'
+import { canaryTable as postgresCanary } from '../../engines/postgres/tables/canary-table.js'
+import { CANARY_DEFAULTS } from '../../engines/sql/canary.js'
 import type { EngineName } from '../../verify/engines/tool-engine.js'
 import type { Policy, RawPool } from './policies.js'
 
 export interface DemoEngine {
+  /** Includes the canary's table, so that the demo does not begin with a migration that its replicas lack. */
   readonly schema: readonly string[]
   openPool(url: string): RawPool
   /** The application's SQL is PostgreSQL's. The returned policy sends it in the engine's own notation. */
@@ -23,6 +27,7 @@ const postgres: DemoEngine = {
   schema: [
     'create table photos (id int generated always as identity primary key, author text not null, caption text not null)',
     ...PHOTOS,
+    postgresCanary(CANARY_DEFAULTS.table).create,
   ],
   openPool(url) {
     const pool = new (requirePg().Pool)({ connectionString: url, connectionTimeoutMillis: CONNECT_MS })
@@ -39,6 +44,7 @@ const mysql: DemoEngine = {
     `create table photos (id int auto_increment primary key, author varchar(100) not null, caption text not null)
        character set utf8mb4 collate utf8mb4_bin`,
     ...PHOTOS,
+    mysqlCanary(CANARY_DEFAULTS.table).create,
   ],
   openPool: url => requireMysql().createPool({ uri: url, connectTimeout: CONNECT_MS }).promise(),
   translating: policy => ({

@@ -1,6 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Backend } from './backend.js'
 import { dashboardHandler } from './demo-dashboard.js'
+import { MAX_LAG_MS } from './lagging-cluster.js'
 import { pageFile } from './page-file.js'
 import type { DemoState } from './pages.js'
 import { demoPage } from './pages.js'
@@ -11,8 +12,6 @@ import { readForm, send, sendHtml, sendText } from './respond.js'
 import { POLICY_NAMES, type PolicyName, Scoreboard } from './scoreboard.js'
 import { authorOf } from './visitor.js'
 import { type Handler, type ListenOptions, routeOf, WebServer } from './web-server.js'
-
-export const MAX_LAG_MS = 60_000
 
 /**
  * The demo's web server. It serves the photo application, and a page that compares the policies. A policy decides which server
@@ -57,9 +56,10 @@ export class DemoServer {
   }
 
   get state(): DemoState {
-    const { lagMs, preset, nodes, primary, down, failover } = this.#backend
+    const { lagMs, preset, nodes, blocked } = this.#backend
+    const { primary, down, failover } = this.#backend.clusterOf(this.#policy.name)
     const scores = this.scoreboard.scores()
-    return { policy: this.#policy.name, lagMs, preset, nodes, primary, down, failover, scores }
+    return { policy: this.#policy.name, lagMs, preset, nodes, primary, down, failover: { ...failover.state, blocked }, scores }
   }
 
   /** From the next request on, this policy decides which server answers the application's reads. */
@@ -76,7 +76,7 @@ export class DemoServer {
       photoRoutes[routeOf(req)]!(req, res, store, {
         policy: policy.name,
         scoreboard: this.scoreboard,
-        primary: this.#backend.primary,
+        primary: () => this.#backend.clusterOf(policy.name).primary,
       }),
     )
   }
@@ -112,7 +112,7 @@ export class DemoServer {
   }
 
   async #promote(res: ServerResponse): Promise<void> {
-    const { blocked } = this.#backend.failover
+    const { blocked } = this.#backend
     if (blocked !== null) return sendText(res, 409, blocked)
     await this.#backend.promote((message, error) => this.#web.logError(message, error))
     this.#web.sendState(res)

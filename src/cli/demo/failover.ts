@@ -26,6 +26,7 @@ export class Failover {
   #promotions = 0
   #step: 'none' | 'promoting' | 'rejoining' = 'none'
   #story: string | null = null
+  #promoted: Promise<unknown> = Promise.resolve()
   #ended: Promise<void> = Promise.resolve()
 
   constructor(cluster: Cluster, onStandby: (node: string) => Promise<void>) {
@@ -35,6 +36,11 @@ export class Failover {
 
   get state(): FailoverState {
     return { promotions: this.#promotions, blocked: this.#blocked(), story: this.#story }
+  }
+
+  /** Resolves when no promotion is running. Never rejects. */
+  get promoted(): Promise<unknown> {
+    return this.#promoted
   }
 
   /** Resolves when no promotion is running, and no old primary is coming back as a standby. Never rejects. */
@@ -58,6 +64,7 @@ export class Failover {
   async promote(onError: (message: string, error: unknown) => void): Promise<void> {
     const old = this.#cluster.primary
     const promoting = this.#failOver(old)
+    this.#promoted = promoting.catch(() => {})
     this.#ended = promoting.then(
       story => this.#bringBack(old, story, onError),
       () => {},

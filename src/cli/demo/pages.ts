@@ -121,7 +121,7 @@ function policyCard(name: PolicyName, checked: boolean, nodes: readonly string[]
 </label>`
 }
 
-const STORY_TO_COME = 'This kills the primary and promotes a replica, while people go on posting and reading.'
+const STORY_TO_COME = 'This kills the primary and promotes a replica. Under every policy, requests wait for the new primary.'
 
 /** A node's role for the legend of the page's bars, such as `(down)`. Empty for a running replica. */
 function roleOf(node: string, { primary, down }: Pick<DemoState, 'primary' | 'down'>): string {

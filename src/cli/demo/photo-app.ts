@@ -24,8 +24,8 @@ export interface PhotoAppContext {
   /** The policy's name. */
   readonly policy: string
   readonly scoreboard: Scoreboard
-  /** The current primary. `undefined`: there are several regions, each with a primary of its own. */
-  readonly primary: string | undefined
+  /** Returns the primary, which can change during a read. `undefined`: each of several regions has its own. */
+  readonly primary: (() => string) | undefined
   /** The table of photos. Default: `photos`. */
   readonly table?: string
   /** Whether a node is in the reader's region. Default: all are. */
@@ -98,7 +98,7 @@ async function show(
   const lost = missing !== undefined && (mayLack || missing.reportedLost)
   // Tidemark reports a lost write once. So the cookie remembers the report, and later reads do not count as missed.
   if (lost && !missing.reportedLost) rememberPost(res, { ...missing, reportedLost: true })
-  const onPrimary = node === primary
+  const onPrimary = node === primary?.()
   const missed = missing !== undefined && !lost
   const hasPosted = own !== undefined
   const served = { node, onPrimary, elapsedMs }

@@ -52,6 +52,8 @@ export interface NamedPool {
 export interface Roles {
   readonly primary: NamedPool
   readonly replicas: readonly NamedPool[]
+  /** Resolves when no promotion is running. */
+  readonly promoted?: Promise<unknown>
 }
 
 /** Reads from a random replica, which may lack the reader's own writes. */
@@ -64,14 +66,26 @@ export function onlyPrimary(roles: () => Roles): Policy<PolicyName> {
 }
 
 /**
- * Creates a policy without Tidemark: `choose` picks the server for each read. Such a policy knows of a promotion at
- * once; a real application would need longer.
+ * Creates a policy without Tidemark: `choose` picks the server for each read. Like Tidemark, it waits out a promotion.
+ * Otherwise the outage would count against whichever policy has its turn.
  */
 export function plain<Name extends string>(name: Name, roles: () => Roles, choose: (roles: Roles) => NamedPool): Policy<Name> {
+  async function serverFor(pick: (roles: Roles) => NamedPool): Promise<NamedPool> {
+    const before = roles()
+    const server = pick(before)
+    if (server !== before.primary) return server
+
+    await before.promoted
+    return roles().primary
+  }
+
   const store: Store = {
-    write: async (sql, values) => rowsIn(await roles().primary.pool.query(sql, [...values])),
+    write: async (sql, values) => {
+      const { pool } = await serverFor(({ primary }) => primary)
+      return rowsIn(await pool.query(sql, [...values]))
+    },
     read: async (sql, values) => {
-      const { node, pool } = choose(roles())
+      const { node, pool } = await serverFor(choose)
       return { rows: rowsIn(await pool.query(sql, [...values])), node, mayLack: false }
     },
   }

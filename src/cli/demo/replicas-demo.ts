@@ -50,7 +50,8 @@ export class ReplicasDemo implements Demo {
   async runOnce(options: OnceOptions): Promise<Report> {
     await runScenario(this.#server, options)
     const scores = this.#server.scoreboard.scores()
-    const { preset, lagMs, primary, nodes } = this.#backend
+    const { preset, lagMs, nodes } = this.#backend
+    const { primary } = this.#backend.clusterOf('tidemark')
     return {
       json: { replicas: nodes.length - 1, lagMs, preset, policies: scores.map(report) },
       table: paint => [`${this.about} Tidemark’s preset is ${preset}.`, '', ...scoreTable(scores, paint)],

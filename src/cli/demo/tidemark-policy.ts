@@ -7,7 +7,7 @@ import type { PresetName } from '../../core/routing/presets.js'
 import type { Dashboard } from '../../dashboard/dashboard.js'
 import { readYourWrites, sessionOf } from '../../http/node.js'
 import type { ToolDatabase } from '../../verify/engines/tool-engine.js'
-import { dashboardOf } from './demo-dashboard.js'
+import { startDashboard } from './demo-dashboard.js'
 import { type Policy, rowsIn, type StoreHandler } from './policies.js'
 import { visitorOf } from './visitor.js'
 
@@ -94,7 +94,7 @@ class OpenedPreset {
 
   constructor(preset: PresetName, db: ToolDatabase) {
     this.preset = preset
-    this.dashboard = dashboardOf(db)
+    this.dashboard = startDashboard(db)
     this.#db = db
     this.#handled = throughTidemark(db)
   }

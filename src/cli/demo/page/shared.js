@@ -51,15 +51,14 @@ export function showCounts(card, score) {
 }
 
 /**
- * Calls the action repeatedly while the page is visible, never two calls at once. After each failure in a row the pause doubles,
- * up to MAX_BACK_OFF_MS.
+ * Calls the action repeatedly, never two calls at once. After each failure in a row the pause doubles, up to MAX_BACK_OFF_MS.
+ * It goes on in a hidden tab, because a dashboard in another tab shows these requests.
  */
 export async function repeat(everyMs, action) {
   let failures = 0
   for (;;) {
     const pauseMs = failures === 0 ? everyMs : Math.max(everyMs, Math.min(125 * 2 ** failures, MAX_BACK_OFF_MS))
     await new Promise(resolve => setTimeout(resolve, pauseMs))
-    if (document.hidden) continue
     failures = (await action()) === false ? failures + 1 : 0
   }
 }

@@ -10,6 +10,9 @@ import { REGIONS, type Region, ROUND_TRIPS } from './places.js'
 import type { RegionHealth } from './region-monitoring.js'
 import { POLICIES, type PolicyName, RegionPolicies } from './region-policies.js'
 
+/** Without it, a busy machine can take longer for a request than for replication, and no policy would miss a write. */
+const REPLICA_LAG_MS = 200
+
 /**
  * The servers of the demo with three regions, with realistic network delays between the regions. Each region also has
  * an application, which connects to the servers of all regions.
@@ -37,6 +40,7 @@ export class RegionsBackend {
       // Thrown only when all have settled, so that none opens after the others have been closed.
       for (const each of opened) if (each.status === 'rejected') throw each.reason
       for (const { ends, ms } of ROUND_TRIPS) await regions.distance(...ends, ms)
+      for (const region of REGIONS) await regions.cluster(region).lag('replica-1', REPLICA_LAG_MS)
       return new RegionsBackend(regions, applications)
     } catch (error) {
       await Promise.all([...applications.values()].map(application => application.close()))
