@@ -5,15 +5,36 @@ const SUITE = 'options reach the statements of their function, and no others, on
 const rule = (name: string) => ['test/rules/with-options.long.test.ts', `${SUITE} ${name}`] as const
 const OUTLIVING = rule('work that outlives the function loses the options that weaken it')
 
+const OPT_IN_SUITE = 'a function that opts in reads as in a GET, on PostgreSQL'
+const optIn = (name: string) => ['test/rules/opt-in.long.test.ts', `${OPT_IN_SUITE} ${name}`] as const
+const SIBLINGS = optIn('its concurrent siblings stay on the primary')
+
 export const WITH_OPTIONS_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/engines/sql/with-options/options-calls.ts', [
     ['options-reach-sibling', 'this.storage.run(call, work)', '(this.storage.enterWith(call), work())', rule('eventual')],
+    ['opt-in-reaches-request', 'session.needs.hasOptedIn = true', "session.needs.chosen = 'in-request'", SIBLINGS],
     ['options-never-end', 'result.finally(() => call.end())', 'result', OUTLIVING],
     [
       'options-reach-other-session',
       '|| call.appliesTo(session)',
       '|| true',
       rule('a fork gets the options, and another session is logged instead'),
+    ],
+  ]),
+  ...mutantsOf('src/engines/sql/begin-deferral.ts', [
+    [
+      'named-route-defers',
+      'needs.mayWrite &&',
+      'needs.mayWrite && needs.chosen === undefined &&',
+      optIn('a request that only names its guarantee keeps its transactions on the primary'),
+    ],
+  ]),
+  ...mutantsOf('src/engines/sql/with-options/routing-options.ts', [
+    [
+      'opt-in-never-ends',
+      "guarantee === 'latest' ?",
+      "guarantee !== 'eventual' ?",
+      optIn('work that outlives it returns to the primary'),
     ],
   ]),
   ...mutantsOf('src/engines/sql/checkout.ts', [

@@ -35,7 +35,7 @@
 
 import { type Events, publish } from '../events/events.js'
 import { Position } from '../position/position.js'
-import type { ReadFacts } from '../session/request-needs.js'
+import { optInOf, type ReadFacts } from '../session/request-needs.js'
 import type { Session } from '../session/session.js'
 import { type Clock, systemClock } from '../support/clock.js'
 import { CLOCK, number, SCOPE, TIMEOUT } from '../support/kinds.js'
@@ -195,7 +195,8 @@ class StoredCache implements FencedCache {
       return load(session)
     }
     // Commit wait waits for replicas, not for caches. So a recent position would not do here.
-    const isLatest = isTokenless(session.needsOf().guarantee) || session.optionsCall?.options.guarantee === 'latest'
+    const read = session.optionsCall?.options
+    const isLatest = isTokenless(session.needsOf(optInOf(read)).guarantee) || read?.guarantee === 'latest'
     const needed = isLatest
       ? await session.latestPosition()
       : neededBy(session.causal.here, session.guarantee, scopeIds(options.scope))

@@ -36,7 +36,9 @@ export type ReadScope = Session | 'eventual' | TokenlessGuarantee
 /** What a read needs that begins now. */
 export function needsOf(scope: Scope, read?: ReadFacts): ReadNeeds {
   if (typeof scope === 'object') return scope.needsOf(read)
-  return { guarantee: read?.guarantee ?? (scope === 'primary' ? 'eventual' : scope), primary: 'by-ladder' }
+
+  const requested = read?.guarantee === 'read-your-writes' ? undefined : read?.guarantee
+  return { guarantee: requested ?? (scope === 'primary' ? 'eventual' : scope), primary: 'by-ladder' }
 }
 
 export interface ExecutionContext<L extends Lease, N extends EngineNode<L>> extends AdmissionOptions {

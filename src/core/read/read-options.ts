@@ -10,8 +10,11 @@ import type { ScopeId } from '../token/scope.js'
 import type { OwnValue } from './own-values.js'
 
 export interface RouteOptions {
-  /** `latest`: this read sees every commit that was acknowledged before it began. `eventual`: it needs none. Default: as its scope says. */
-  readonly guarantee?: 'latest' | 'eventual' | undefined
+  /**
+   * `latest`: this read sees every commit that was acknowledged before it began. `eventual`: it needs none.
+   * `read-your-writes`: it needs what it would in a GET. Default: as its scope says.
+   */
+  readonly guarantee?: 'latest' | 'read-your-writes' | 'eventual' | undefined
   /** Overrides the session's ladder for this read. */
   readonly ladder?: Ladder | undefined
   /**

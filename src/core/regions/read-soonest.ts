@@ -14,6 +14,7 @@
  */
 import { publish } from '../events/events.js'
 import type { Outcome } from '../events/outcome.js'
+import type { ReadFacts } from '../session/request-needs.js'
 import type { Session } from '../session/session.js'
 import type { Clock } from '../support/clock.js'
 import { settleWithin } from '../support/settle-within.js'
@@ -30,6 +31,7 @@ const ELSEWHERE_MS = 5_000
 
 interface TravellersRead<R> {
   readonly session: Session & { fork(): Session }
+  readonly options?: ReadFacts
   readonly signal: AbortSignal | undefined
   readonly context: {
     readonly clock: Clock
@@ -100,9 +102,9 @@ class ReadInRegions<R> {
    * another region has it. If that region answers first, the session must not forget the write.
    */
   async #race(): Promise<R> {
-    const { session, here } = this.#read
+    const { session, options, here } = this.#read
     // Only this region has its latest commits. So a POST asks the others only if its user's write does not arrive.
-    const complete = session.needsOf().guarantee === 'latest' ? undefined : this.#askOthers('required')
+    const complete = session.needsOf(options).guarantee === 'latest' ? undefined : this.#askOthers('required')
 
     const fork = session.fork()
     const before = fork.history

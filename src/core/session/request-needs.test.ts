@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { readNeeds } from './request-needs.js'
+import { OPT_IN, readNeeds } from './request-needs.js'
 
 const BOTH = [false, true]
 const FACTS = {
@@ -62,6 +62,17 @@ function expected(facts) {
 test('each combination of facts gets the needs of its row', () => {
   for (const facts of ALL) expect(readNeeds(facts, facts, READS[facts.read]), JSON.stringify(facts)).toEqual(expected(facts))
   expect(new Set(ALL.map(rowOf)).size).toBe(TABLE.length)
+})
+
+test('a read that opts in has the needs of the same read in a GET', () => {
+  for (const facts of ALL.filter(({ read }) => read !== 'latest')) {
+    const needs = readNeeds(facts, facts, { ...READS[facts.read], ...OPT_IN })
+    expect(needs, JSON.stringify(facts)).toEqual(expected({ ...facts, mayWrite: false }))
+  }
+})
+
+test("an opt-in leaves a login store's reads on the primary", () => {
+  expect(readNeeds(ALL[0], { ...ALL[0], writesBack: true }, OPT_IN).primary).toBe('only')
 })
 
 test("a session without a request has only the application's guarantee", () => {

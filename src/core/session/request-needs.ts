@@ -12,6 +12,9 @@
  *   primary has told its position. The response brings that position as a token.
  * - `late-writes`: a stream, a WebSocket or a burst of the same client may still write. Its reads are `latest`.
  *
+ * A read *opts in* with the guarantee `read-your-writes`: the application says that it is not written back. It then needs
+ * exactly what it would in a GET, so it keeps the session's guarantee and the other three precautions.
+ *
  * `http/request/request-facts.ts` takes the facts from HTTP.
  */
 import type { Precaution } from '../events/primary-reason.js'
@@ -56,7 +59,7 @@ export interface SessionFacts {
 
 /** What the application has said about one read. */
 export interface ReadFacts {
-  readonly guarantee?: TokenlessGuarantee | 'eventual' | undefined
+  readonly guarantee?: TokenlessGuarantee | 'read-your-writes' | 'eventual' | undefined
   readonly ladder?: unknown
   readonly on?: 'primary' | 'replica' | undefined
 }
@@ -78,9 +81,20 @@ export interface ReadNeeds {
 
 const OPTED_OUT: ReadNeeds = { guarantee: 'eventual', primary: 'by-ladder', isOptOut: true }
 
+export const OPT_IN: ReadFacts = Object.freeze({ guarantee: 'read-your-writes' })
+
+/** Keeps only a read's opt-in, for callers that ask what its session needs and handle its other options themselves. */
+export function optInOf(read: ReadFacts | undefined): ReadFacts | undefined {
+  return read?.guarantee === OPT_IN.guarantee ? OPT_IN : undefined
+}
+
 /** The needs of a read that begins now. `request` is `undefined` for a session that the application has opened itself. */
 export function readNeeds(request: RequestFacts | undefined, session: SessionFacts, read: ReadFacts = {}): ReadNeeds {
   if (read.guarantee === 'eventual') return OPTED_OUT
+  if (read.guarantee === 'read-your-writes') {
+    const asGet = request && { mayWrite: false, hasCredentials: request.hasCredentials, isOver: request.isOver }
+    return readNeeds(asGet, session, { ladder: read.ladder, on: read.on })
+  }
 
   const reason = session.writesBack ? 'may-write' : request && precautionFor(request, session)
   const requested = read.guarantee ?? (session.hasLateWrites ? 'latest' : session.guarantee)

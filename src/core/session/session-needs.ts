@@ -22,6 +22,8 @@ export class SessionNeeds {
   usesTokens = false
   /** False if no read depends on the session's writes, so that a single statement need not query its position. */
   recordsWrites = true
+  /** Whether `db.withOptions()` has let some reads rely on the client's tokens, whatever the request's method. */
+  hasOptedIn = false
   #writeBacks = 0
   readonly #context: Context
 

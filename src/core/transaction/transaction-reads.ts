@@ -8,6 +8,7 @@ import { type ExecutionContext, needsOf } from '../execution/execution-context.j
 import type { Node } from '../node/node.js'
 import { noteRead } from '../read/read-on-primary.js'
 import { type Fence, fenceOf, NO_FENCE, opens } from '../routing/fence.js'
+import { optInOf, type ReadFacts } from '../session/request-needs.js'
 import type { Session } from '../session/session.js'
 import { isTokenless } from '../token/history.js'
 import type { Step } from './transaction-steps.js'
@@ -41,12 +42,12 @@ export class TransactionReads<L extends Lease> {
   }
 
   /** Whether the replica may lack a write that the session has made since the transaction began, on another connection. */
-  lacksWritesOf(session: Session | undefined): boolean {
+  lacksWritesOf(session: Session | undefined, read?: ReadFacts): boolean {
     const routed = this.#routed?.guarantee
     if (session === undefined || routed === 'eventual') return false
 
     // The session may have become `latest` since the transaction began.
-    if (isTokenless(session.needsOf().guarantee)) return routed !== undefined && !isTokenless(routed)
+    if (isTokenless(session.needsOf(optInOf(read)).guarantee)) return routed !== undefined && !isTokenless(routed)
     return !opens(fenceOf(session.causal.here, 'read-your-writes', this.#context.cluster), this.#node)
   }
 

@@ -72,8 +72,8 @@ export interface Step {
   readonly cache?: string | undefined
   /** Why a read runs on the primary. For a `begin`: why the reads of its transaction do. Default `transaction`. */
   readonly reason?: PrimaryReason | undefined
-  /** The guarantee that a read has asked for, if it needs no token. Default: the session's. */
-  readonly guarantee?: TokenlessGuarantee | 'eventual' | undefined
+  /** The guarantee that a read has asked for. Default: the session's. */
+  readonly guarantee?: TokenlessGuarantee | 'read-your-writes' | 'eventual' | undefined
   /** Whether Tidemark has added the statement. It then counts as no read. Default false. */
   readonly isOwn?: boolean | undefined
   /** Whether another server could run it. Its connection is then cut if its replica falls silent. Default false. */

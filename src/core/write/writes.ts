@@ -73,7 +73,7 @@ export interface WriteOptions<R, L extends Lease = Lease> {
   /** The statement is a read that only the primary may serve. It has a fence and an outcome. Default false. */
   readonly isRead?: boolean
   /** The guarantee that such a read requested. Default: as its scope says. */
-  readonly guarantee?: 'latest' | 'eventual' | undefined
+  readonly guarantee?: 'latest' | 'read-your-writes' | 'eventual' | undefined
   /** @internal The needs of such a read, if the caller has them already. */
   readonly needs?: ReadNeeds
   /** The statement may write, so its acknowledgement waits for the write policy. Default: true, unless `isRead` is set. */

@@ -5,9 +5,13 @@
  * cover other users' changes to that row, so the write may erase them. READ COMMITTED allows that on one server, too, but
  * lag makes it likely. So a request whose method may write does not defer. In any other, the write goes on, and is logged.
  *
+ * `db.withOptions()` can opt one function of such a request in. A route's own guarantee does not, because it covers code whose
+ * transactions may rely on the primary.
+ *
  * With commit wait, a read sees every user's acknowledged writes. The method then does not matter, as for a single read.
  */
 import type { Scope } from '../../core/execution/execution-context.js'
+import type { ReadFacts } from '../../core/session/request-needs.js'
 import { routeOf } from '../../core/session/route-of.js'
 import type { Session } from '../../core/session/session.js'
 import type { TransactionModes } from './transaction-modes.js'
@@ -34,8 +38,8 @@ export class BeginDeferral {
   }
 
   /** Whether a transaction with these modes, which is not declared read-only, may read from a replica. */
-  allows(scope: Scope, { readOnly, isolation = this.#context.defaultIsolation() }: TransactionModes): boolean {
-    if (scope === 'primary' || (typeof scope === 'object' && beginsOnPrimary(scope))) return false
+  allows(scope: Scope, { readOnly, isolation = this.#context.defaultIsolation() }: TransactionModes, read?: ReadFacts): boolean {
+    if (scope === 'primary' || (typeof scope === 'object' && beginsOnPrimary(scope, read))) return false
     return readOnly !== false && isolation?.startsWith('read ') !== false
   }
 
@@ -53,6 +57,7 @@ export class BeginDeferral {
   }
 }
 
-function beginsOnPrimary({ needs, quiet }: Session): boolean {
-  return quiet || (needs.mayWrite && needs.guarantee !== 'commit-wait')
+function beginsOnPrimary({ needs, quiet }: Session, read: ReadFacts | undefined): boolean {
+  const mayWriteBack = needs.mayWrite && read?.guarantee !== 'read-your-writes'
+  return quiet || (mayWriteBack && needs.guarantee !== 'commit-wait')
 }

@@ -32,7 +32,7 @@ export class PlainTransaction<T extends SqlTypes> {
   static of<T extends SqlTypes>(sent: ClientStatement<T>, deferral: BeginDeferral | undefined): PlainTransaction<T> | undefined {
     const { kind, readOnly, modes } = sent.classified.statement
     if (kind !== 'begin' || readOnly || modes === undefined || requestsPrimary(sent)) return undefined
-    return new PlainTransaction(sent, modes, deferral?.allows(sent.scope, modes) ? deferral : undefined)
+    return new PlainTransaction(sent, modes, deferral?.allows(sent.scope, modes, sent.options) ? deferral : undefined)
   }
 
   private constructor(begin: ClientStatement<T>, modes: TransactionModes, deferral: BeginDeferral | undefined) {
@@ -78,8 +78,8 @@ export class PlainTransaction<T extends SqlTypes> {
   }
 
   /** Whether the transaction's modes, or the request that `sent` belongs to, rule out a deferred transaction's replica. */
-  needsPrimaryFor({ scope, classified }: ClientStatement<T>): boolean {
-    return classified.statement.kind !== 'end' && this.#deferral?.allows(scope, this.#modes) === false
+  needsPrimaryFor({ scope, classified, options }: ClientStatement<T>): boolean {
+    return classified.statement.kind !== 'end' && this.#deferral?.allows(scope, this.#modes, options) === false
   }
 
   /** To be called when a statement has succeeded. In a dry run, `routed` is the primary in a replica's place. */

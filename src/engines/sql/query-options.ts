@@ -10,8 +10,8 @@ export interface QueryOptions {
    * a read that the ladder routes. Default: Tidemark decides by parsing the SQL.
    */
   readonly on?: 'primary' | 'replica' | undefined
-  /** What the read must see. Only `db.withOptions()` accepts `eventual`. Default: the session's guarantee. */
-  readonly guarantee?: 'latest' | 'eventual' | undefined
+  /** What the read must see. Only `db.withOptions()` accepts a value other than `latest`. Default: the session's guarantee. */
+  readonly guarantee?: 'latest' | 'read-your-writes' | 'eventual' | undefined
   /** The routing strategy for this read or read-only transaction. Default: the session's. */
   readonly ladder?: Ladder | undefined
   /** Aborting the signal stops any wait, and cancels the statement on the server if it is running. */

@@ -214,10 +214,12 @@ export abstract class SqlStatements<T extends SqlTypes> {
     // It might write after all, and would do so in each region.
     const elsewhere = classified.forced ? undefined : this.executor.regionsFor(scope, options)
     if (elsewhere === undefined) return this.#read(scope, statement)
-    const there = (own: Session, signal: AbortSignal) => (own as Querying).query(input, values, { ...options, signal })
+    // The other region's session has no request, so it needs no opt-in, which `query()` would refuse.
+    const there = (own: Session, signal: AbortSignal) =>
+      (own as Querying).query(input, values, { ...options, guarantee: undefined, signal })
     const here = (own: Session, signal: AbortSignal) => this.#read(own, { ...statement, options: { ...options, signal } })
     const { context } = this.executor
-    return readSoonest({ session: scope as Querying, signal: options.signal, context, elsewhere, here, there })
+    return readSoonest({ session: scope as Querying, options, signal: options.signal, context, elsewhere, here, there })
   }
 
   /**

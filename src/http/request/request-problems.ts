@@ -12,6 +12,7 @@
 
 import { createHash } from 'node:crypto'
 import { type Events, publish } from '../../core/events/events.js'
+import { OPT_IN } from '../../core/session/request-needs.js'
 import type { Session } from '../../core/session/session.js'
 import { RecentMap } from '../../core/support/recent-map.js'
 import { isTokenless } from '../../core/token/history.js'
@@ -107,7 +108,7 @@ export class RequestProblems {
   read(request: WatchedRequest): void {
     const { session, number } = request
     if (this.#writers.size === 0 || session.lastOutcome === undefined || !session.reliesOnToken) return
-    const { guarantee, reason } = session.needsOf()
+    const { guarantee, reason } = session.needsOf(session.needs.hasOptedIn ? OPT_IN : undefined)
     if (isTokenless(guarantee)) return
     const writer = this.#writers.peek(fingerprintOf(request))
     if (writer?.owesToken !== true || number <= writer.lastRequest) return

@@ -55,7 +55,9 @@ test('Tidemark.open() becomes ready', async () => {
   }
 })
 
-test.each(['session', 'pool', 'a POST'])("a traveller's first read finds a write that does not arrive: %s", async how => {
+const WAYS = ['session', 'pool', 'a POST', 'a POST that opts in']
+
+test.each(WAYS)("a traveller's first read finds a write that does not arrive: %s", async how => {
   await onEu('ALTER SUBSCRIPTION from_us DISABLE')
   onTestFinished(() => onEu('ALTER SUBSCRIPTION from_us ENABLE'))
   await expect.poll(() => regions.cluster('eu').query('primary', 'SELECT pid FROM pg_stat_subscription')).toEqual([{ pid: null }])
@@ -68,9 +70,11 @@ test.each(['session', 'pool', 'a POST'])("a traveller's first read finds a write
   await home.query('INSERT INTO photos VALUES ($1)', [how.length])
   const eu = await open('eu')
   const headers = new Headers({ 'Tidemark-Token': home.token() })
-  const session = how === 'a POST' ? tokenExchange(eu)(headers, { method: 'POST' }).session : eu.session(home.token())
+  const session = how.startsWith('a POST') ? tokenExchange(eu)(headers, { method: 'POST' }).session : eu.session(home.token())
   const find = `SELECT id FROM photos WHERE id = ${how.length}`
-  expect((await (how === 'pool' ? session.pool.query(find) : session.query(find))).rows).toHaveLength(1)
+  const read = () => (how === 'pool' ? session.pool.query(find) : session.query(find))
+  const optedIn = () => session.run(() => eu.withOptions({ guarantee: 'read-your-writes' }, read))
+  expect((await (how.endsWith('opts in') ? optedIn() : read())).rows).toHaveLength(1)
   expect(await regions.cluster('eu').query('primary', find)).toEqual([])
 })
 

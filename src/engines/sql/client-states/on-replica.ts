@@ -114,7 +114,7 @@ export class OnReplica<T extends SqlTypes> implements ClientState<T> {
     if (canMove && isUnreachable) return this.reroute(statement, new Reroute('unreachable'), { hadFailed }).catch(stay)
 
     const mayMoveForRead = canMove && takesSnapshot(classified.statement)
-    const lacksOwn = mayMoveForRead && transaction.reads.lacksWritesOf(sessionOf(scope))
+    const lacksOwn = mayMoveForRead && transaction.reads.lacksWritesOf(sessionOf(scope), options)
     const isBehind = lacksOwn || (await transaction.waitForLatest(classified.statement, canMove, options.signal)) === false
     if (isBehind) return this.reroute(statement, new Reroute('not-caught-up'), { hadFailed }).catch(abort)
 

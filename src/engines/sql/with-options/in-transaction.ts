@@ -44,8 +44,9 @@ export function optionsInTransaction(own: QueryOptions, statement: TransactionSt
   const breaksPolicy = kind === 'write' && ignored.writePolicy !== undefined && ignored.writePolicy !== COMMITTED
   if (breaksPolicy) throw new ConfigurationError(tooLate('writePolicy'))
 
-  const breaksLatest = kind === 'read' && ignored.guarantee === 'latest' && routed !== undefined
-  if (breaksLatest) throw new ConfigurationError(tooLate('guarantee'))
+  const undoesOptOut = ignored.guarantee === 'read-your-writes' && options.guarantee === 'eventual'
+  const breaksGuarantee = kind === 'read' && routed !== undefined && (ignored.guarantee === 'latest' || undoesOptOut)
+  if (breaksGuarantee) throw new ConfigurationError(tooLate('guarantee'))
 
   for (const [name, value] of Object.entries(ignored)) {
     if (value !== undefined) log.once({ kind: 'late-option', subject: name }, `${tooLate(name)}. This is logged once`)
@@ -58,7 +59,8 @@ function ignoredOptions(call: OptionsCall, actual: RoutingOptions, { begunIn, ro
   const { guarantee, ladder, writePolicy } = call.options
   const atBegin = begunIn?.options
 
-  const hasGuarantee = [atBegin?.guarantee, actual.guarantee, routed?.guarantee].includes(guarantee)
+  const isOptInMet = guarantee === 'read-your-writes' && routed !== undefined && routed.guarantee !== 'eventual'
+  const hasGuarantee = isOptInMet || [atBegin?.guarantee, actual.guarantee, routed?.guarantee].includes(guarantee)
   const hasLadder = [atBegin?.ladder, actual.ladder].includes(ladder)
   const hasPolicy = writePolicy === atBegin?.writePolicy || isSame(writePolicy, actual.writePolicy ?? call.defaults.writePolicy)
   return {

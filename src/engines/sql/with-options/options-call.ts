@@ -37,7 +37,10 @@ export class OptionsCall {
     this.#session = session
     this.#replacesPrimary = outer === undefined ? replacesPrimary : outer.#replacesPrimary
     this.#lasting = override(outer === undefined ? {} : outer.#lasting, withoutWeakening(options, defaults))
-    this.#running = { own: override(undefined, options), outer }
+
+    // An opt-in is a minimum, so an enclosing `latest` prevails.
+    const keepsLatest = options.guarantee === 'read-your-writes' && this.#lasting.guarantee === 'latest'
+    this.#running = { own: override(options, keepsLatest ? { guarantee: 'latest' } : {}), outer }
   }
 
   /** The options for a statement that is sent now, including those of enclosing calls. */
@@ -69,7 +72,7 @@ export class OptionsCall {
   /** The database's ladder may serve stale rows or refuse a read, which the primary would not have done. */
   #ladderInPlaceOfPrimary({ guarantee, on }: QueryOptions): Ladder | undefined {
     if (guarantee === 'eventual' || on === 'replica') return undefined
-    if (guarantee === undefined) return PRIMARY_ONLY
+    if (guarantee !== 'latest') return PRIMARY_ONLY
     return [...this.defaults.ladder.filter(({ fenced, name }) => fenced && name !== 'notReady'), ...PRIMARY_ONLY]
   }
 }

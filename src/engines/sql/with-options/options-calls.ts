@@ -26,6 +26,7 @@ export class OptionsCalls {
     const enclosing = this.storage.getStore()
     const outer = enclosing?.appliesTo(session) ? enclosing : undefined
     const call = new OptionsCall(options, { session, outer, replacesPrimary, defaults: this.#defaultsOf(session) })
+    if (call.options.guarantee === 'read-your-writes') session.needs.hasOptedIn = true
 
     let result: R | undefined
     try {

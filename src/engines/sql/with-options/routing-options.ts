@@ -9,16 +9,18 @@ import type { QueryOptions } from '../query-options.js'
 export interface RoutingOptions extends Pick<QueryOptions, 'scope' | 'ladder' | 'writePolicy'> {
   /**
    * With `latest`, reads see every commit that was acknowledged before they began. With `eventual`, any healthy replica serves
-   * them, even if it lacks the session's own writes. Default: the session's guarantee.
+   * them, even if it lacks the session's own writes. With `read-your-writes`, reads and transactions are routed as in a GET,
+   * even in a POST or inside `eventual`, so do not write back what they return. That value never weakens `latest`, monotonic
+   * reads, commit wait or a read outside a session. Default: the session's guarantee.
    */
-  readonly guarantee?: 'latest' | 'eventual' | undefined
+  readonly guarantee?: 'latest' | 'read-your-writes' | 'eventual' | undefined
 }
 
 export const ROUTING_OPTIONS: Kinds<RoutingOptions> = {
   scope: SCOPE,
   ladder: LADDER,
   writePolicy: WRITE_POLICY,
-  guarantee: oneOf('latest', 'eventual'),
+  guarantee: oneOf('latest', 'read-your-writes', 'eventual'),
 }
 
 /** What a session's statements get without options. */
