@@ -164,7 +164,8 @@ export async function openBackend(options: BackendOptions): Promise<Backend> {
   const servers = new ServerList(database, specs, driver, connectTimeoutMs)
   const stopWatching = watchUnusedReplicas(database, unusedReplicasMs)
   const statements = new LRUCache<string, PrimaryStatements>({ max: MAX_LOGINS, memoMethod: () => new PrimaryStatements() })
-  database.dryRunHost = { isProxy: true, statements: () => [...statements.values()].flatMap(each => each.top()) }
+  const remedies = deferBegin ? undefined : { transaction: 'Remove --no-defer-begin, which keeps them on the primary.' }
+  database.dryRunHost = { isProxy: true, remedies, statements: () => [...statements.values()].flatMap(each => each.top()) }
   const failures = new Map<string, number>()
   const context: Context = {
     database,

@@ -60,7 +60,7 @@ function describeReasons({ reads, statements, isProxy, remedies }: DryRunFacts):
     if (advice === undefined || count < reads.total * MIN_REASON_SHARE) return []
 
     const ofReason = statements.filter(statement => statement.reason === reason)
-    const remedy = (isProxy && advice.proxyRemedy) || remedies?.[reason as PrimaryReason] || advice.remedy
+    const remedy = remedies?.[reason as PrimaryReason] || (isProxy && advice.proxyRemedy) || advice.remedy
     return `${percent(count, reads.total)} ${advice.finding} (${reason})${mostly(ofReason, count)}. ${remedy}`
   })
   return described.slice(0, MAX_REASONS)

@@ -23,6 +23,7 @@ import { Canaries } from './canaries.js'
 import type { Canary, CanaryHost, CanaryOptions } from './canary.js'
 import { hasUndefinedPrimary, type SqlConfig, UNDEFINED_PRIMARY } from './config.js'
 import type { Core, DatabaseTypes, PoolParts, SqlDialect, StatementsOf } from './dialect.js'
+import { dryRunRemedies } from './dry-run-remedies.js'
 import { idleAfterMsFor } from './idle-after.js'
 import { markRow } from './mark-row.js'
 import { Opening } from './opening.js'
@@ -151,7 +152,13 @@ export abstract class SqlDatabase<T extends DatabaseTypes> {
     const opening = new Opening(database.clock, database.cluster, () => database.nodes)
     const tableScopes = config.scopes === 'tables'
     const statements = dialect.statements({ executor: database.executor, opening, tableScopes }, database)
-    database.dryRunHost = { isProxy: false, remedies: dialect.dryRunRemedies, statements: () => statements.reasons.top() }
+
+    const configured = {
+      defersBegin: statements.deferral !== undefined,
+      hasStore: 'store' in config && config.store !== undefined,
+    }
+    const remedies = dryRunRemedies(dialect.dryRunRemedies, configured)
+    database.dryRunHost = { isProxy: false, remedies, statements: () => statements.reasons.top() }
 
     this.#config = config
     this.#dialect = dialect

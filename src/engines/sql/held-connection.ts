@@ -258,6 +258,11 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
     return undefined
   }
 
+  /** Whether it is a SET in the form of a SELECT. Like our own statements it counts as no read, or it would inflate the offload. */
+  protected isSetting(_classified: T['classified']): boolean {
+    return false
+  }
+
   #asOnReplica(sent: ClientStatement<T>): DryRunStatement {
     const { scope, input, classified } = sent
     const effect = this.effectOf(sent)
@@ -277,7 +282,10 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
     const { statement } = classified
 
     this.#dryRun?.add(this.#asOnReplica(sent))
-    if (this.#standsIn && !this.isPortable(sent)) this.pin()
+    // On a replica, this statement would have moved its transaction, and would have got a reason of its own.
+    const wouldMove = this.#standsIn && !this.isPortable(sent)
+    const hasOwnReason = wouldMove || (this.onPrimary && !this.inTransaction)
+    if (wouldMove) this.pin()
     if (!this.takes(classified)) throw new NeedsPrimaryError(whyPrimary(classified))
     this.#mayHaveChangedCatalog ||= statement.changesCatalog
 
@@ -293,9 +301,9 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
       writePolicy: options.writePolicy,
       consequences: consequencesOf(classified, { path: text === undefined ? 'cursor' : 'kept', standby, hasCommitWait }),
       cache: options.cache,
-      reason: sent.reason ?? (this.onPrimary && !this.inTransaction ? primaryReasonOf(sent, true, text) : undefined),
+      reason: sent.reason ?? (hasOwnReason ? primaryReasonOf(sent, true, text) : undefined),
       guarantee: options.guarantee ?? (scope === 'latest' || scope === 'commit-wait' ? scope : undefined),
-      isOwn,
+      isOwn: isOwn || this.isSetting(classified),
       canMove,
       isStream: isStream(sent.input),
       mayCommit: hasCommitWait ? this.mayCommit(classified, text) : undefined,

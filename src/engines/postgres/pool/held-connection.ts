@@ -289,6 +289,10 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
     return kind === 'unknown' || (isMulti && transactionAfter !== 'unchanged') ? COMMITS.test(text) : undefined
   }
 
+  protected override isSetting({ statement, reachesCode }: Classified): boolean {
+    return statement.onlySetsLocally || (statement.sets.length > 0 && statement.relations.length === 0 && !reachesCode)
+  }
+
   protected override ended(classified: Classified, outcome: StepOutcome<unknown>): void {
     if (outcome.authors !== undefined) this.#statements.preparedTransactions.note(classified.statement, outcome.authors)
     super.ended(classified, outcome)
