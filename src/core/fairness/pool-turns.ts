@@ -9,12 +9,17 @@
  *
  * A request that stops waiting leaves both queues at once, so a long queue costs only time.
  */
+
 import type { Clock, Timer } from '../support/clock.js'
 import { queueMicrotask } from '../support/timers.js'
 import { type Caller, FairQueue, type HasRoom, type Leave } from './fair-queue.js'
+import type { PoolShares, Share } from './pool-shares.js'
 
 /** Takes a request out of its queue, so that it is never answered. Does nothing after the answer. */
 export type Withdraw = () => void
+
+/** A wait that precedes the others, within the same deadline. Returns `undefined` if it has called `proceed` at once. */
+type FirstWait = (proceed: () => void) => Withdraw | undefined
 
 /** An engine's pool of connections to one server. */
 export interface PoolInTurns<L> {
@@ -22,6 +27,8 @@ export interface PoolInTurns<L> {
   readonly timeoutMs: number
   /** @internal Sets that deadline. Default: a plain timer. */
   deadline?(onLate: () => void): Timer
+  /** @internal */
+  readonly shares?: PoolShares | undefined
   /** Makes the error for a request that has waited that long. */
   timedOut(): Error
   /** Whether one more request would get a connection, also a new one, without waiting for another caller's. */
@@ -34,6 +41,8 @@ export class PoolTurns<L> {
   readonly #clock: Clock
   readonly #pool: PoolInTurns<L>
   readonly #queue: FairQueue
+  /** The connections that count towards a share. */
+  readonly #shareSlots = new Map<L, Leave>()
   readonly #hasRoom: HasRoom = (_, own) => own === 0 || this.#pool.hasFree()
 
   constructor(clock: Clock, pool: PoolInTurns<L>) {
@@ -44,11 +53,12 @@ export class PoolTurns<L> {
 
   /** How many requests wait here. The pool's own count does not include them. */
   get waitingCount(): number {
-    return this.#queue.waitingCount
+    return this.#queue.waitingCount + (this.#pool.shares?.waitingCount ?? 0)
   }
 
   /** Call this when a connection has become free. A caller's first request may still wait for a new one to open. */
-  readonly onGivenBack = (): void => {
+  readonly onGivenBack = (lease?: L): void => {
+    if (lease !== undefined) this.#leaveShare(lease)
     if (this.#queue.waitingCount > 0) queueMicrotask(() => this.#queue.move())
   }
 
@@ -56,8 +66,38 @@ export class PoolTurns<L> {
    * Resolves to a connection. Rejects with the pool's error, at the deadline, or with the signal's reason. Without a
    * `caller`, the request goes straight to the pool. `leftMs`: an earlier deadline, for a request that has waited elsewhere.
    */
-  acquire(signal?: AbortSignal, caller?: Caller, leftMs?: number): Promise<L> {
+  acquire(signal?: AbortSignal, caller?: Caller, leftMs?: number, share?: Share): Promise<L> {
     if (signal?.aborted) return Promise.reject(signal.reason)
+
+    const { shares } = this.#pool
+    if (!shares?.appliesTo(share)) return this.#acquire(signal, caller, leftMs)
+
+    let leaveShare: Leave | undefined
+    const waitForShare: FirstWait = proceed =>
+      shares.join(share, caller, leave => {
+        leaveShare = leave
+        proceed()
+      })
+
+    return this.#acquire(signal, caller, leftMs, waitForShare).then(
+      lease => {
+        if (leaveShare !== undefined) this.#shareSlots.set(lease, leaveShare)
+        return lease
+      },
+      error => {
+        leaveShare?.()
+        throw error
+      },
+    )
+  }
+
+  #leaveShare(lease: L): void {
+    const leave = this.#shareSlots.get(lease)
+    this.#shareSlots.delete(lease)
+    leave?.()
+  }
+
+  #acquire(signal?: AbortSignal, caller?: Caller, leftMs?: number, firstWait?: FirstWait): Promise<L> {
     return new Promise((resolve, reject) => {
       let timer: Timer | undefined
       let leaveLine: Withdraw | undefined
@@ -89,12 +129,17 @@ export class PoolTurns<L> {
         if (signal?.aborted) abort()
         else signal?.addEventListener('abort', abort)
       }
+      const waitInLine = (withdraw: Withdraw | undefined) => {
+        if (withdraw === undefined) return
+        leaveLine = withdraw
+        signal?.addEventListener('abort', abort)
+        timer ??= this.#pool.deadline?.(onLate) ?? this.#clock.setTimer(onLate, this.#pool.timeoutMs, { keepAlive: true })
+      }
+      const takeTurn = () => (caller === undefined ? request() : waitInLine(this.#queue.join(caller, this.#hasRoom, request)))
+
       if (leftMs !== undefined) timer = this.#clock.setTimer(onLate, leftMs, { keepAlive: true })
-      if (caller === undefined) return request()
-      leaveLine = this.#queue.join(caller, this.#hasRoom, request)
-      if (leaveLine === undefined) return
-      signal?.addEventListener('abort', abort)
-      timer ??= this.#pool.deadline?.(onLate) ?? this.#clock.setTimer(onLate, this.#pool.timeoutMs, { keepAlive: true })
+      if (firstWait === undefined) takeTurn()
+      else waitInLine(firstWait(takeTurn))
     })
   }
 }

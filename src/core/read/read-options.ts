@@ -1,6 +1,7 @@
 /** What a caller can say about one read. */
 
 import type { Outcome } from '../events/outcome.js'
+import type { Share } from '../fairness/pool-shares.js'
 import type { Node, QuickKind } from '../node/node.js'
 import type { StatementKey } from '../node/read-times.js'
 import type { Ladder } from '../routing/ladder.js'
@@ -48,6 +49,8 @@ export interface RouteOptions {
   readonly statement?: StatementKey | undefined
   /** @internal Where a hint, or the option `on`, has sent the read. */
   readonly on?: 'primary' | 'replica' | undefined
+  /** @internal Set for a connection that a client will keep. */
+  readonly share?: Share | undefined
   /** @internal Rows reach the caller before the answer is whole. */
   readonly isStream?: boolean | undefined
   /** @internal For a caller with sockets of its own: the server that its socket to a balanced address leads to. */

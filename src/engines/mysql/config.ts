@@ -1,4 +1,5 @@
 /** The configuration of Tidemark for MySQL and MariaDB: its options, their checks, and the list of its nodes. */
+
 import { isDeepStrictEqual } from 'node:util'
 import type { ConnectionConfig, PoolOptions } from 'mysql2'
 import type { TokenStore } from '../../core/session/token-store.js'
@@ -17,6 +18,7 @@ import {
   unquoted,
 } from '../sql/config.js'
 import { type Addressing, joiningServer, type Server, type SqlNodeSpec, serversOf } from '../sql/node-specs.js'
+import { REPLACES_READ_POOL } from '../sql/read-pool.js'
 import { SCHEME, showsPassword, splitHosts, splitList } from '../sql/split-urls.js'
 import type { Driver } from './driver/driver.js'
 import type { MysqlTokenStoreFactory } from './tables/mysql-token-store.js'
@@ -62,6 +64,8 @@ export interface MysqlNodeSpec extends SqlNodeSpec {
   readonly monitor: MonitorOptions | undefined
   /** How long a new connection may take. */
   readonly connectTimeoutMs: number
+  /** @internal */
+  readonly replacesReadPool?: boolean
 }
 
 const { scopes: _scopes, latestByTable: _latestByTable, ...COMMON } = SQL_OPTIONS
@@ -117,7 +121,8 @@ export function joiningSpec(address: NodeAddress, config: TidemarkConfig, driver
 function specOf({ spec, options: given }: Server<PoolOptions, never>, config: TidemarkConfig, driver: Driver): MysqlNodeSpec {
   const options = optionsOf(given, config, driver)
   const connectTimeoutMs = Number(options.connectTimeout) || (config.connectTimeoutMs ?? DEFAULTS.connectTimeoutMs)
-  return { ...spec, options, monitor: config.monitor, connectTimeoutMs }
+  const replacesReadPool = REPLACES_READ_POOL in (config.pool ?? {})
+  return { ...spec, options, monitor: config.monitor, connectTimeoutMs, replacesReadPool }
 }
 
 function addressing(config: TidemarkConfig, driver: Driver): Addressing<PoolOptions, never> {

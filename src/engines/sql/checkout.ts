@@ -24,7 +24,9 @@
  * Two short states can come before `Pinned`, so that it has no exceptions. `Untouched` survives a failover, and `Provisional`
  * has a transaction that may not need the primary after all.
  */
+
 import type { Scope } from '../../core/execution/execution-context.js'
+import type { Share } from '../../core/fairness/pool-shares.js'
 import type { KeptValue } from '../../core/routing/session-cache.js'
 import { COMMITTED } from '../../core/routing/write-policy.js'
 import { Bookmark } from '../../core/session/bookmark.js'
@@ -55,6 +57,8 @@ export interface SqlCheckoutOptions<T extends SqlTypes> {
    * refuse the statement.
    */
   readonly scope: (text?: string) => Scope
+  /** @internal Default `write`. */
+  readonly share?: Share | undefined
   /** Called when all statements so far have ended. */
   readonly onDrain?: () => void
   /**
@@ -127,6 +131,11 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
 
   get inTransaction(): boolean {
     return this.heldConnection?.inTransaction === true
+  }
+
+  /** @internal The error with which the client has last failed to get a connection. */
+  get connectError(): unknown {
+    return this.#connectError
   }
 
   /** Resolves when all statements have ended. After a release, the connection is back in its pool by then. */

@@ -117,9 +117,9 @@ export class Checkout extends SqlCheckout<MysqlTypes, HeldConnection> {
   }
 
   async connectFor(scope: Scope, options: HoldOptions): Promise<HeldConnection> {
-    const { statements } = this.#options
+    const { statements, share = 'write' } = this.#options
     const link = { ...TRANSACTION_LINK, keepsSnapshot: async () => this.#keepsSnapshot === true }
-    return new HeldConnection(await statements.executor.begin(scope, options, link), statements)
+    return new HeldConnection(await statements.executor.begin(scope, copyWith(options, { share }), link), statements)
   }
 
   protected onHold(heldConnection: HeldConnection | undefined): Promise<void> | undefined {

@@ -16,7 +16,7 @@ import { applySettings, changedSettings, copyOf, SETTINGS } from './settings.js'
 import type { Template } from './template.js'
 import { dropVirtualThreadId, interceptKill, newVirtualThreadId } from './virtual-thread-id.js'
 
-export interface RoutedConnectionOptions extends Pick<CheckoutOptions, 'statements' | 'scope'> {
+export interface RoutedConnectionOptions extends Pick<CheckoutOptions, 'statements' | 'scope' | 'share'> {
   readonly driver: Driver
   readonly template: Template
   readonly config: ConnectionOptions
@@ -56,6 +56,7 @@ export class RoutedConnection extends EventEmitter {
     this.checkout = new Checkout({
       statements,
       scope,
+      share: options.share,
       onHold,
       onLoss: error => this.#lose(error),
       onConnectFailed: options.onEnd,

@@ -1,11 +1,14 @@
 /** The pool that applications use in place of mysql2's. It has no connections of its own, and routes each statement. */
+
 import { EventEmitter } from 'node:events'
 import type { Connection, Pool } from 'mysql2'
 import type { Pool as PromisePool } from 'mysql2/promise'
 import { FairQueue, type Leave } from '../../../core/fairness/fair-queue.js'
+import type { Share } from '../../../core/fairness/pool-shares.js'
 import { MAX_TIMER_MS } from '../../../core/support/kinds.js'
 import { type Callback, callBack } from '../../sql/callback.js'
 import type { PoolParts } from '../../sql/dialect.js'
+import { shareOf } from '../../sql/read-pool.js'
 import { optionsFor } from '../../sql/with-options/options-call.js'
 import { timedOut } from '../connections/connections.js'
 import type { MysqlNode } from '../connections/mysql-node.js'
@@ -113,7 +116,7 @@ export class RoutedPool extends EventEmitter {
   }
 
   /** Returns a connection that takes one of a server only when a statement needs it. */
-  lazyConnection(onEnd?: () => void): RoutedConnection {
+  lazyConnection(onEnd?: () => void, share?: Share): RoutedConnection {
     const { statements, scope, driver } = this.#options
     const { template, config } = this
     return new RoutedConnection({
@@ -124,6 +127,7 @@ export class RoutedPool extends EventEmitter {
       config: config.connectionConfig,
       holders: this.#holders,
       onEnd,
+      share,
     })
   }
 
@@ -172,8 +176,9 @@ export class RoutedPool extends EventEmitter {
   async #checkOut(): Promise<RoutedConnection> {
     const { statements, scope, nodes } = this.#options
     if (this.#ended !== undefined) throw closed()
-    const turn = this.#turn()
-    const connection = this.lazyConnection(turn && (await turn))
+    const share = shareOf(this)
+    const turn = share === 'write' ? this.#turn() : undefined
+    const connection = this.lazyConnection(turn && (await turn), share)
     try {
       const opening = statements.readyFor(scope())
       if (opening !== undefined) await opening

@@ -68,7 +68,7 @@ export class Connections {
   readonly pool: pg.Pool
   readonly deadlines: ConnectDeadlines
   /** Called when a caller has released a connection. */
-  onGivenBack: (() => void) | undefined
+  onGivenBack: ((lease: PooledLease) => void) | undefined
   /** Whether Tidemark has created the pool. Otherwise it belongs to the application. */
   readonly #ownsPool: boolean
   /**
@@ -322,7 +322,7 @@ export class Connections {
     else if (discard || this.#isClosing) this.#returnToPool(lease, true)
     else inBackground(() => this.#reset(lease))
 
-    this.onGivenBack?.()
+    this.onGivenBack?.(lease)
   }
 
   /** Keeps a connection that needs no reset out of the pool for a moment, unless the pool needs it back. */

@@ -5,6 +5,7 @@ import type { Cluster, Decision } from '../../../core/cluster/cluster.js'
 import type { ConnectLimit } from '../../../core/cluster/connect-deadlines.js'
 import type { EngineNode, LatestAnswer } from '../../../core/execution/engine.js'
 import type { Caller } from '../../../core/fairness/fair-queue.js'
+import type { PoolShares, Share } from '../../../core/fairness/pool-shares.js'
 import { PoolTurns, type Withdraw } from '../../../core/fairness/pool-turns.js'
 import type { Node } from '../../../core/node/node.js'
 import type { Observation } from '../../../core/position/timeline.js'
@@ -37,6 +38,7 @@ import { monitorSession, queryNewestTimeline } from './monitor-session.js'
 import { PoolProbe } from './pool-probe.js'
 import { Prober } from './prober.js'
 import { SettingsWatch } from './settings-watch.js'
+import { sharePool } from './share-pool.js'
 
 const SYNC_WAIT_TIMEOUT_MS = 1_000
 /** How long a connection to a pooler stays open for a slow cancel request. */
@@ -65,6 +67,7 @@ export class PostgresNode implements EngineNode<Lease> {
   readonly #clock: Clock
   readonly #cluster: Cluster
   readonly #connections: Connections
+  readonly #shares: PoolShares | undefined
   readonly #turns: PoolTurns<Lease>
   /** Tidemark's own connections, by their purpose. Each kind is opened when it is first needed. */
   readonly #own = new Map<OwnPurpose, Connections>()
@@ -96,7 +99,9 @@ export class PostgresNode implements EngineNode<Lease> {
     const identifier = new Identifier(node, cluster, hasMonitorUser ? asMonitor : undefined, settings)
     this.#identifier = identifier
     this.#connections = new Connections(spec, node, cluster, driver, clock, limit, identifier.ofApplication)
+    this.#shares = this.owned ? sharePool(this.pool, node, clock) : undefined
     this.#turns = new PoolTurns<Lease>(clock, {
+      shares: this.#shares,
       timeoutMs: this.connectTimeoutMs,
       deadline: onLate => this.queueDeadline(onLate),
       timedOut: connectTimedOut,
@@ -168,6 +173,11 @@ export class PostgresNode implements EngineNode<Lease> {
     return this.#connections.pool
   }
 
+  /** @internal The pool's size without a spare connection. */
+  get configuredMax(): number {
+    return this.#shares?.max ?? this.pool.options.max
+  }
+
   /** Connections that are open and not in use. */
   get idleCount(): number {
     return this.#connections.idleCount
@@ -189,13 +199,13 @@ export class PostgresNode implements EngineNode<Lease> {
   }
 
   /** Returns a checked connection at once, if one is free. */
-  take(): Lease | undefined {
-    return this.#connections.take()
+  take(_quick?: unknown, share?: Share): Lease | undefined {
+    return this.#shares?.appliesTo(share) ? undefined : this.#connections.take()
   }
 
   /** Resolves to a checked connection. Rejects with the driver's error, also at the deadline, or with the signal's reason. */
-  acquired(_quick?: unknown, signal?: AbortSignal, caller?: Caller, leftMs?: number): Promise<Lease> {
-    return this.#turns.acquire(signal, caller, leftMs)
+  acquired(_quick?: unknown, signal?: AbortSignal, caller?: Caller, leftMs?: number, share?: Share): Promise<Lease> {
+    return this.#turns.acquire(signal, caller, leftMs, share)
   }
 
   /**
@@ -367,6 +377,11 @@ export class PostgresNode implements EngineNode<Lease> {
   /** Resets each of the application's connections before its next user gets it. */
   resetConnections(): void {
     this.#connections.resetAll()
+  }
+
+  /** @internal Gives none of the application's open connections to another user. */
+  replaceConnections(): void {
+    this.#connections.replaceAll()
   }
 
   /** Asks the server for its position, on the given connection and after all statements that were sent there before. */

@@ -10,8 +10,11 @@ import type pg from 'pg'
 import { withoutStacking } from '../../sql/without-stacking.js'
 import { type Connection, send } from '../driver/driver.js'
 
+/** A method of an adapter's `onConnect`, which says whether the ORM has no hook at present. That saves each reset a round trip. */
+export const IS_EMPTY = Symbol('is empty')
+
 interface Hooks {
-  readonly onConnect?: (client: pg.PoolClient) => unknown
+  readonly onConnect?: ((client: pg.PoolClient) => unknown) & { [IS_EMPTY]?(): boolean }
   readonly verify?: (client: pg.PoolClient, callback: (error?: Error) => void) => void
   readonly Client?: unknown
 }
@@ -39,7 +42,8 @@ export class SetUps {
   /** Whether the application has neither a hook nor a `connect` listener. */
   get isEmpty(): boolean {
     const { onConnect, verify } = this.#pool.options as Hooks
-    return onConnect === undefined && verify === undefined && !isHeard(this.#pool)
+    const hasHook = onConnect !== undefined && !onConnect[IS_EMPTY]?.()
+    return !hasHook && verify === undefined && !isHeard(this.#pool)
   }
 
   /**

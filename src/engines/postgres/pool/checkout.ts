@@ -6,6 +6,7 @@
 
 import type pg from 'pg'
 import type { Scope } from '../../../core/execution/execution-context.js'
+import { copyWith } from '../../../core/support/copy-with.js'
 import { type Callback, callBack } from '../../sql/callback.js'
 import { SqlCheckout } from '../../sql/checkout.js'
 import type { HoldOptions } from '../../sql/client-states/client-state.js'
@@ -157,9 +158,9 @@ export class Checkout extends SqlCheckout<PostgresTypes, HeldConnection> {
   }
 
   connectFor(scope: Scope, options: HoldOptions): Promise<HeldConnection> {
-    const { statements } = this.#options
+    const { statements, share = 'write' } = this.#options
     return statements.executor
-      .begin(scope, options, TRANSACTION_LINK)
+      .begin(scope, copyWith(options, { share }), TRANSACTION_LINK)
       .then(begun => new HeldConnection(begun, statements, this.#routedReads?.settings))
   }
 

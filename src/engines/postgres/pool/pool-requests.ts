@@ -2,11 +2,13 @@
 
 import type pg from 'pg'
 import { FairQueue, type Leave } from '../../../core/fairness/fair-queue.js'
+import type { Share } from '../../../core/fairness/pool-shares.js'
 import type { Timer } from '../../../core/support/clock.js'
 import { type Callback, callBack } from '../../sql/callback.js'
 import { inThisContext } from '../../sql/callers-context.js'
 import { runsAnywhere } from '../../sql/client-states/unconnected.js'
 import type { PoolParts } from '../../sql/dialect.js'
+import { shareOf } from '../../sql/read-pool.js'
 import { optionsFor } from '../../sql/with-options/options-call.js'
 import { type Loan, lendClient } from '../connections/lent-client.js'
 import type { PostgresNode } from '../connections/postgres-node.js'
@@ -61,13 +63,14 @@ export class PoolRequests {
   async checkOut(): Promise<{ readonly release: Release }> {
     const { statements, scope } = this.#options
     if (this.#pool.ending) throw poolEnded()
-    const leave = this.#keepsOrder ? (this.#enterNow() ?? (await this.#waitForTurn())) : undefined
+    const share = shareOf(this.#pool)
+    const leave = this.#keepsOrder && share === 'write' ? (this.#enterNow() ?? (await this.#waitForTurn())) : undefined
     try {
       const opening = statements.readyFor(scope())
       if (opening !== undefined) await opening
       const hasNoChoice = this.hasOneWriter && !mayLeaveRegion(scope(), {}, statements.executor)
-      if (scope() === 'primary' || hasNoChoice) return await this.#lendPrimary(leave)
-      return this.#hasUsableNode ? this.#routedClient(leave) : await this.#tryPrimary(leave)
+      if (scope() === 'primary' || hasNoChoice) return await this.#lendPrimary(leave, share)
+      return this.#hasUsableNode ? this.#routedClient(leave, share) : await this.#tryPrimary(leave, share)
     } catch (error) {
       leave?.()
       throw error
@@ -183,7 +186,7 @@ export class PoolRequests {
    */
   get #keepsOrder(): boolean {
     const { nodes, statements } = this.#options
-    return (nodes().length > 1 || statements.executor.hasRegions) && this.primary.pool.options.max === 1
+    return (nodes().length > 1 || statements.executor.hasRegions) && this.primary.configuredMax === 1
   }
 
   /** Takes the slot if it is free, so that the first caller is already connecting when its call returns. */
@@ -241,9 +244,9 @@ export class PoolRequests {
   }
 
   /** Makes a client that gets a connection of its own only when a statement needs that (see `Checkout`). */
-  #routedClient(leave: Leave | undefined): RoutedClient {
+  #routedClient(leave: Leave | undefined, share: Share): RoutedClient {
     const client: RoutedClient = new RoutedClient(
-      this.#checkoutOptions(() => client, leave),
+      this.#checkoutOptions(() => client, leave, share),
       this.primary.pool,
     )
     this.#pool.emit('acquire', client as never)
@@ -260,20 +263,20 @@ export class PoolRequests {
    * While no node can be used, a client without a connection would hide that from the caller: a health check would
    * pass. So this connects like a plain pool, and rejects with its error, unless a node has answered meanwhile.
    */
-  async #tryPrimary(leave: Leave | undefined): Promise<{ readonly release: Release }> {
+  async #tryPrimary(leave: Leave | undefined, share: Share): Promise<{ readonly release: Release }> {
     try {
-      return await this.#lendPrimary(leave)
+      return await this.#lendPrimary(leave, share)
     } catch (error) {
       if (!this.#hasUsableNode) throw error
-      return this.#routedClient(leave)
+      return this.#routedClient(leave, share)
     }
   }
 
   /** Makes a client with a connection to the primary. */
-  async #lendPrimary(leave: Leave | undefined): Promise<pg.PoolClient> {
+  async #lendPrimary(leave: Leave | undefined, share: Share): Promise<pg.PoolClient> {
     let loan: Loan | undefined
     const checkout = new Checkout({
-      ...this.#checkoutOptions(() => client, leave),
+      ...this.#checkoutOptions(() => client, leave, share),
       onHold: held => loan?.follow(held),
       onBroken: error => loan?.emitLoss(error),
     })
@@ -294,13 +297,14 @@ export class PoolRequests {
     return client
   }
 
-  #checkoutOptions(client: () => unknown, leave: Leave | undefined): CheckoutOptions {
+  #checkoutOptions(client: () => unknown, leave: Leave | undefined, share: Share): CheckoutOptions {
     const { statements, driver, scope } = this.#options
     const pool = this.#pool
     return {
       statements,
       driver,
       scope,
+      share,
       onConnectFailed: leave,
       onRelease: (error, settled) => {
         if (leave !== undefined) settled.then(leave, leave)
