@@ -1,5 +1,5 @@
 // What each active process costs the primary although replicas serve all its reads: polls, and checks of settings and catalog.
-import { readdirSync, readFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createPool } from 'mysql2/promise'
 import pg from 'pg'
@@ -9,7 +9,7 @@ import { startCluster, startMysqlCluster } from '../dist/testing/index.js'
 import { machine, postgresOf } from './machine.mjs'
 import { median, rangeOf, round } from './measure.mjs'
 import { fleet } from './page/blocks.mjs'
-import { runUsOf, watchChildren } from './proxy/processes.mjs'
+import { watchChildren, watchThreads } from './proxy/processes.mjs'
 
 const PROCESSES = 10
 const TABLES = Array.from({ length: 10 }, (_, at) => `table_${at}`)
@@ -84,11 +84,4 @@ async function* measure({ open, pidFile, watch }, cluster, writer, rounds) {
       await Promise.all(databases.map(db => db.close()))
     }
   }
-}
-
-/** As `watchChildren`, for a server with threads. */
-function watchThreads(pid) {
-  const times = () => new Map(readdirSync(`/proc/${pid}/task`).map(id => [id, runUsOf(`${pid}/task/${id}`)]))
-  const before = times()
-  return () => [...times()].reduce((sum, [id, us]) => sum + us - (before.get(id) ?? 0), 0)
 }

@@ -37,7 +37,7 @@ Benchmarks:
   unleash       What each mode saves the primary under a real application, which it installs from npm (on Linux)
   unleash-cost  That application's CPU, latency and memory with sessions and with commit wait (on Linux)
   relief        How much of the primary's CPU each way to use a replica saves, and the writes that it misses (on Linux)
-  primary       The CPU that a process adds to the primary while no replica serves: in a dry run, and at 3 s lag (on Linux)
+  primary       The CPU added to the primary: with views, policies and triggers, in a dry run, and at 3 s lag (on Linux)
   outage        Write times, failed and stale pages while a replica is unhealthy, and in a switchover (on Linux)
   overhead      The CPU that Tidemark takes in Node, relative to the driver's own pool (on Linux)
   latest        The replicas' share of reads with the guarantee latest, under steady writes (on Linux)

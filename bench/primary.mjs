@@ -1,5 +1,6 @@
 // What Tidemark costs the primary while no replica serves: in a dry run, and at a long lag. Linux only: it reads /proc.
 //
+// primary/habits.mjs measures single statements, and this file a whole process.
 // Each mode has its own cluster, and the modes take turns of a few pages. So they share the machine's noise, and each
 // primary's CPU time includes all that its mode does in the background.
 import { startCluster } from '../dist/testing/index.js'
@@ -7,6 +8,7 @@ import { atRate } from './latest/load.mjs'
 import { machine, postgresOf } from './machine.mjs'
 import { isChosen, median, rangeOf, round, spread } from './measure.mjs'
 import { primary as tableOf } from './page/blocks.mjs'
+import { measureHabits } from './primary/habits.mjs'
 import { OTHER_TABLES, useOtherTables } from './primary/other-tables.mjs'
 import { watchAllChildren } from './proxy/processes.mjs'
 import { Pages, SCHEMA } from './relief/load.mjs'
@@ -42,7 +44,17 @@ const SITUATIONS = [
 ]
 
 export async function run({ quick, rounds = quick ? 3 : 7, rate = PAGES_PER_SECOND, only, progress }) {
-  const settings = { quick, rounds, rate, roundMs: quick ? 3_000 : 5_000, progress }
+  const habits = await measureHabits({ quick, rounds, only, progress })
+  const { rows, postgres } = await measureProcesses(only, { quick, rounds, rate, roundMs: quick ? 3_000 : 5_000, progress })
+  if (habits.length + rows.length === 0) {
+    throw new Error("--only matches no row. Try 'habits', 'PostgreSQL', 'PgBouncer', 'MySQL', 'dry run' or 'lag'")
+  }
+
+  const result = { machine: machine(postgres), pagesPerSecond: rate, rounds, habits, rows }
+  return { result, table: tableOf(result) }
+}
+
+async function measureProcesses(only, settings) {
   const clusters = []
   try {
     const rows = []
@@ -54,10 +66,7 @@ export async function run({ quick, rounds = quick ? 3 : 7, rate = PAGES_PER_SECO
       for (const cluster of clusters) await cluster.lag('replica-1', lagMs)
       rows.push(...(await compare([[PLAIN, WAYS[PLAIN]], ...chosen], clusters, settings)))
     }
-    if (rows.length === 0) throw new Error("--only matches no row. Try 'dry run', 'lag', 'sessions' or 'proxy'")
-
-    const result = { machine: machine(await postgresOf(clusters[0])), pagesPerSecond: rate, rounds, rows }
-    return { result, table: tableOf(result) }
+    return { rows, postgres: clusters[0] && (await postgresOf(clusters[0])) }
   } finally {
     await Promise.all(clusters.map(cluster => cluster.close()))
   }

@@ -35,8 +35,23 @@ export function overhead({ ratios }) {
   )
 }
 
+export function primary({ habits = [], ...processes }) {
+  const tables = habits.map(perHabit)
+  if (processes.rows.length > 0) tables.push(perProcess(processes))
+  return tables.join('\n\n')
+}
+
+function perHabit({ stack, version, rows }) {
+  const title = version.startsWith(stack) ? version : `${version} behind ${stack}`
+  const cellOf = ({ median, ...range }) => withRange(value => value.toFixed(1), median, range)
+  return table(
+    [title, 'Plain pool, µs', ...Object.keys(rows[0].toPlain)],
+    rows.map(({ habit, plainUs, toPlain }) => [habit, count(plainUs), ...Object.values(toPlain).map(cellOf)]),
+  )
+}
+
 /** Not a ratio to the plain pool: at this rate the primary is nearly idle, so a small fixed cost would look large. */
-export function primary({ pagesPerSecond, rows }) {
+function perProcess({ pagesPerSecond, rows }) {
   const msPerSecond = usPerPage => (usPerPage * pagesPerSecond) / 1_000
   return table(
     [`One process, ${count(pagesPerSecond)} pages per second`, 'Added CPU, ms per second', 'Of a core', 'Reads on the primary'],

@@ -1,4 +1,4 @@
-// PgBouncer in front of one server. Like the proxy, it gives each client a connection of its own.
+// PgBouncer in front of one server. In session mode it gives each client a connection of its own, like the proxy.
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { chmodSync, existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
@@ -10,7 +10,7 @@ const PROGRAM = ['/usr/sbin/pgbouncer', '/usr/bin/pgbouncer'].find(existsSync)
 
 export const pgBouncerMissing = PROGRAM === undefined ? 'PgBouncer is not installed (npm run setup:servers)' : undefined
 
-export async function startPgBouncer(server) {
+export async function startPgBouncer(server, mode = 'session') {
   const url = new URL(server)
   const directory = mkdtempSync(join(tmpdir(), 'tidemark-pgbouncer-'))
   chmodSync(directory, 0o755)
@@ -26,7 +26,7 @@ listen_port = ${port}
 unix_socket_dir =
 auth_type = scram-sha-256
 auth_file = ${users}
-pool_mode = session
+pool_mode = ${mode}
 log_connections = 0
 log_disconnections = 0
 `,

@@ -1,5 +1,5 @@
 // What Linux tells of another process.
-import { readFileSync } from 'node:fs'
+import { readdirSync, readFileSync } from 'node:fs'
 
 const US_PER_TICK = 10_000
 
@@ -35,6 +35,16 @@ export function watchAllChildren(pid) {
   }
   const before = total()
   return () => total() - before
+}
+
+/** As `watchChildren`, for a server with threads. `named` selects them by their name. */
+export function watchThreads(pid, named = /./) {
+  const isSelected = id => named.test(readFileSync(`/proc/${pid}/task/${id}/comm`, 'utf8'))
+  const threads = () => readdirSync(`/proc/${pid}/task`).filter(isSelected)
+  const times = () => new Map(threads().map(id => [id, runUsOf(`${pid}/task/${id}`)]))
+
+  const before = times()
+  return () => [...times()].reduce((sum, [id, us]) => sum + us - (before.get(id) ?? 0), 0)
 }
 
 /** The exact CPU time of a process with one thread, in microseconds. */
