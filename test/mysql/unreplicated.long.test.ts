@@ -19,7 +19,7 @@ const SCHEMA = [
 describeEachFlavor('tables that replicas lack', flavor => {
   let cluster: Cluster
   beforeAll(async () => {
-    cluster = await startMysqlCluster({ flavor, replicas: 1, settings: { binlog_ignore_db: 'scratch' } })
+    cluster = await startMysqlCluster({ flavor, replicas: 1, links: true, settings: { binlog_ignore_db: 'scratch' } })
     await runAll(cluster, 'primary', ...SCHEMA)
     await cluster.caughtUp()
   }, MYSQL_START_MS)
@@ -48,6 +48,17 @@ describeEachFlavor('tables that replicas lack', flavor => {
   test('a filter that drops no table of the application costs no replica read, and no line', async () => {
     const { db, log } = await open(cluster)
     expect([await counted(db, 'recent'), log]).toEqual([[0, REPLICA], []])
+  })
+
+  test('a provider’s filter of its own tables needs no primary, and status does not report it', async () => {
+    await ignore('mysql.rds_sysinfo,innodb_memcache.config_options')
+    onTestFinished(() => ignore(''))
+    expect((await problems()).filter(({ found }) => found.includes('rds_sysinfo'))).toEqual([])
+
+    await cluster.cut('primary')
+    onTestFinished(() => cluster.heal('primary'))
+    const { db } = await open(cluster)
+    expect(await scalar(db.session(), 'SELECT COUNT(*) FROM plain')).toBe(0)
   })
 
   test('a user that cannot see the filters gets a warning, and status promises nothing', async () => {

@@ -1,4 +1,5 @@
 /** Replication filters. A replica's GTID set includes the transactions that a filter has emptied, so it proves nothing of them. */
+import { SERVER_SCHEMAS } from '../statement/builtins.js'
 import { isMariadb, type Row, type RunQuery } from './internal-queries.js'
 
 /** The rules of one channel, or of one binary log, by their names in lower case: `replicate_ignore_table`, for example. */
@@ -16,9 +17,19 @@ export const MARIADB_FILTER = `SELECT ${[
   'wild_ignore_table',
 ].map(rule => `@@replicate_${rule} AS replicate_${rule}`)} /*M!101100 , @@replicate_rewrite_db AS replicate_rewrite_db */ LIMIT 1`
 
-/** The filters in rows of `SHOW REPLICA STATUS` or `SHOW BINARY LOG STATUS`. */
+/**
+ * RDS and Azure make every replica ignore some tables of their own. The primary serves reads of those schemas anyway. If the rule
+ * counted, all other reads would depend on the primary's list of tables, and fail with it.
+ */
+function ignoresOnlyServerTables(rule: string, tables: string): boolean {
+  const isServerTable = (table: string) => SERVER_SCHEMAS.has(table.trim().split('.')[0]!)
+  return /_ignore_table$/i.test(rule) && tables.split(',').every(isServerTable)
+}
+
+/** The filters in rows of `SHOW REPLICA STATUS` or `SHOW BINARY LOG STATUS` that may concern the application. */
 export function filtersIn(rows: readonly Row[]): Filter[] {
-  const rulesIn = (row: Row) => Object.entries(row).filter(([name, value]) => value && RULE.test(name))
+  const rulesIn = (row: Row) =>
+    Object.entries(row).filter(([name, value]) => value && RULE.test(name) && !ignoresOnlyServerTables(name, value))
   return rows
     .map(rulesIn)
     .filter(rules => rules.length > 0)

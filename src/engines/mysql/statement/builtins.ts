@@ -68,8 +68,8 @@ export const LOOKS_BACK = words(`
   found_rows row_count @@warning_count @@error_count @@session.warning_count @@session.error_count
 `)
 
-/** Their tables describe one server: its processes, locks, counters and accounts. */
-export const SERVER_SCHEMAS = words('information_schema performance_schema mysql sys')
+/** Their tables describe one server: its processes, locks, counters, accounts and plugins. */
+export const SERVER_SCHEMAS = words('information_schema innodb_memcache performance_schema mysql sys')
 
 /** What SHOW may list on a replica: the schema, which is replicated. */
 export const REPLICATED_LISTS = words('columns databases fields index indexes keys schemas tables')
