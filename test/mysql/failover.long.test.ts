@@ -240,7 +240,7 @@ describeFlavor('mysql', 'GTIDs', flavor => {
     expect(await untilServedBy(author, 'replica-1', READ, [1])).toEqual([2])
   })
 
-  test('without them the primary serves everything, and one line says what to set', async () => {
+  test('without them the primary serves everything, one line says what to set, and setting it loses no write', async () => {
     const cluster = await started({ flavor, replicas: 1, settings: { gtid_mode: 'OFF' } })
     await cluster.query('replica-1', 'SET GLOBAL read_only = OFF')
     await cluster.query('replica-1', 'STOP REPLICA')
@@ -250,6 +250,22 @@ describeFlavor('mysql', 'GTIDs', flavor => {
     for (const reader of [author, db.session(author.token()), db.eventual]) expect(await scalar(reader, READ, [1])).toBe(1)
     expect(await scalar(author, READ, [1], { guarantee: 'latest' })).toBe(1)
     expect(log).toEqual([expect.stringContaining('Set gtid_mode = ON')])
+
+    const [inTransaction, monotonic] = [db.session(), db.session(undefined, { guarantee: 'monotonic-reads' })]
+    await inTransaction.transaction(tx => tx.query(WRITE, [2, 1]))
+    await monotonic.query(READ, [1])
+    const { db: unaware } = await open(cluster, { pollIntervalMs: 600_000 })
+    for (const mode of ['OFF_PERMISSIVE', 'ON_PERMISSIVE', 'ON']) await cluster.query('primary', `SET GLOBAL gtid_mode = ${mode}`)
+
+    const { db: restarted } = await open(cluster)
+    const later = restarted.session()
+    await later.query(WRITE, [3, 1])
+    for (const process of [unaware, restarted]) {
+      for (const earlier of [later, author, inTransaction, monotonic]) {
+        const reader = process.session(earlier.token(), { guarantee: earlier.guarantee })
+        expect([await scalar(reader, READ, [1]), reader.freshness, reader.history.uncertain]).toEqual([1, 'fresh', false])
+      }
+    }
   })
 })
 

@@ -15,7 +15,7 @@ import { incarnationPart } from '../position/executed.js'
 import type { Ancestor, Ancestry, Verdict } from '../position/failover-verdict.js'
 import { Position, type PositionEntry } from '../position/position.js'
 import { PrimaryLog } from '../position/primary-log.js'
-import { hadApplied, isLater, lineageOf, type Observation } from '../position/timeline.js'
+import { hadApplied, isLater, isPositionless, lineageOf, type Observation } from '../position/timeline.js'
 
 export class ClusterPositions extends NodeList {
   /** Where the primary's log ended, and when. */
@@ -83,6 +83,7 @@ export class ClusterPositions extends NodeList {
    * After a failover it may not. `unknown` before the first primary was seen.
    */
   verdict(timeline: string, offset: bigint): Verdict {
+    if (isPositionless(timeline)) return 'preserved'
     return (this.term ? this.numbering : this.ancestry)?.verdict(timeline, offset) ?? 'unknown'
   }
 

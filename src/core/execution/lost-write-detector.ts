@@ -31,7 +31,7 @@ import { isOnOlderTimeline } from '../failover/diverged-standby.js'
 import type { GtidTracker } from '../gtid/gtid-tracker.js'
 import type { Node } from '../node/node.js'
 import { Position } from '../position/position.js'
-import { isLater, lineageOf, splitTimeline } from '../position/timeline.js'
+import { isLater, isPositionless, lineageOf, splitTimeline } from '../position/timeline.js'
 import type { Session } from '../session/session.js'
 import type { Clock } from '../support/clock.js'
 import { allWrites, EMPTY_HISTORY, type History, someTimeline } from '../token/history.js'
@@ -116,6 +116,9 @@ export class LostWriteDetector {
   findLaterPrimary({ history }: { readonly history: History }): Promise<void> | undefined {
     const { lineage, numbering } = this.#cluster
     if (numbering !== undefined) return this.#findLaterGtidPrimary(history, numbering)
+    // Another process may have seen first that the primary has begun to report positions.
+    if (lineage !== undefined && isPositionless(lineage) && someTimeline(history, each => each !== lineage))
+      return this.#monitor.refresh()
     if (lineage === undefined || !someTimeline(history, each => isLater(each, lineage))) return undefined
     return this.#monitor.refresh()
   }

@@ -103,6 +103,20 @@ export function lineageOf(system: string, epoch: number): string {
   return `${system}/${epoch}`
 }
 
+/** MySQL's name, and PostgreSQL's. Tokens contain both, so they cannot change. */
+const POSITIONLESS_TIMELINES = [lineageOf('mysql', 1), lineageOf('0', 1)]
+
+/**
+ * Whether the timeline is made up for a primary that reports no positions (`Observation.refusal`).
+ *
+ * It ends when the operator enables GTIDs or grants the position queries, which loses no write. All such servers share the name, so
+ * it could not reveal a failover either. Its entries therefore count as preserved, and require nothing. No read becomes stale by
+ * that, because a session with such an entry is uncertain until the primary has reported a real position.
+ */
+export function isPositionless(timeline: string): boolean {
+  return POSITIONLESS_TIMELINES.includes(timeline)
+}
+
 /** The name for positions that were cut off from the end of `timeline`. No server writes a timeline 0. */
 export function cutOffFrom(timeline: string): string {
   return lineageOf(timeline.slice(0, timeline.lastIndexOf('/')), 0)

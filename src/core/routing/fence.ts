@@ -8,7 +8,7 @@ import type { Cluster } from '../cluster/cluster.js'
 import type { Node } from '../node/node.js'
 import type { Verdict } from '../position/failover-verdict.js'
 import { Position, type PositionEntry } from '../position/position.js'
-import { isLater } from '../position/timeline.js'
+import { isLater, isPositionless } from '../position/timeline.js'
 import type { Guarantee } from '../token/history.js'
 import { type History, neededBy } from '../token/history.js'
 import type { ScopeId } from '../token/scope.js'
@@ -44,7 +44,7 @@ export type Fence = FenceKind & {
   /** @internal If the floor is `dropped`: the fence that includes it. */
   readonly withFloor?: Fence
   readonly isLatest?: true
-  /** @internal The kind is `primary` for a missing token, and not for an in-doubt commit: see `quorum.ts`. */
+  /** @internal The kind is `primary` for lack of a certain token, and not for `latest`: see `quorum.ts`. */
   readonly lacksOnlyToken?: true
   readonly incarnations?: ReadonlyMap<Node, string | undefined> | undefined
 }
@@ -163,9 +163,11 @@ export function translate(position: Position, cluster: Cluster): Position {
   // After a promotion the log's offsets continue. So a preserved position has the same offset in the present
   // history.
   const moved = (entry: PositionEntry) => cluster.numbering?.translate(entry) ?? { lineage: present, offset: entry.offset }
-  return Position.of(
-    position.entries.map(entry => (cluster.verdict(entry.lineage, entry.offset) === 'preserved' ? moved(entry) : entry)),
-  )
+  const translated = (entry: PositionEntry) => {
+    if (cluster.verdict(entry.lineage, entry.offset) !== 'preserved') return entry
+    return isPositionless(entry.lineage) ? { lineage: present, offset: 0n } : moved(entry)
+  }
+  return Position.of(position.entries.map(translated))
 }
 
 /**

@@ -5,6 +5,7 @@ import { type Tidemark, type TidemarkConfig, tidemark } from '../../../src/engin
 import { primary } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { portOf, SECRET, until, withPort } from '../../support/database.js'
+import { whilePaused } from '../../support/replicas.js'
 import { type TcpProxy, tcpProxy } from '../../support/tcp-proxy.js'
 
 const SAVE = 'INSERT INTO notes VALUES ($1)'
@@ -270,4 +271,15 @@ test('a server that refuses position queries is used like a plain pool, with one
   // The second authority may tell its system identifier.
   for (const authority of [url, cluster.url('primary')])
     expect(await writeAndRead((await open({ primary: { url, name: 'main' }, authority })).db)).toBe('main')
+
+  // Allowing the queries loses no write, and the replica must catch up before it serves an earlier author.
+  const author = db.session()
+  await run('managed', `GRANT EXECUTE ON FUNCTION ${functions} TO PUBLIC`)
+  await cluster.caughtUp()
+  const { db: restarted } = await open({ primary: url, replicas: urlOf('replica-1', { database: 'managed' }) })
+  await whilePaused(cluster, async () => {
+    await author.query("INSERT INTO notes VALUES ('without a position')")
+    const reader = restarted.session(author.token())
+    expect([(await reader.query(FIND, ['without a position'])).rowCount, reader.freshness]).toEqual([1, 'fresh'])
+  })
 })
