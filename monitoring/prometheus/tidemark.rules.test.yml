@@ -105,6 +105,39 @@ tests:
               summary: 'Acknowledged writes to shop may be lost (possibly-lost)'
               runbook: docs/operation/runbook.md#tidemarkwritespossiblylost
 
+  - name: authors who return with the verdict unknown page once per failover, and a proven loss pages each time
+    interval: 1m
+    input_series:
+      - { series: 'tidemark_possibly_lost_total{db="shop",verdict="unknown",pod="a"}', values: '0x9 5x29 6x139 7x69 8x30' }
+      - { series: 'tidemark_possibly_lost_total{db="shop",verdict="unknown",pod="b"}', values: '_x70 1x210' }
+      - { series: 'tidemark_possibly_lost_total{db="shop",verdict="possibly-lost",pod="a"}', values: '0x99 1x29 2x150' }
+      - { series: 'tidemark_failovers_total{db="shop",pod="a"}', values: '0x179 1x100' }
+    alert_rule_test:
+      - eval_time: 13m
+        alertname: TidemarkWritesPossiblyLost
+        exp_alerts:
+          - exp_labels: { severity: page, db: shop, verdict: unknown }
+            exp_annotations:
+              summary: 'Acknowledged writes to shop may be lost (unknown)'
+              runbook: docs/operation/runbook.md#tidemarkwritespossiblylost
+      - { eval_time: 43m, alertname: TidemarkWritesPossiblyLost, exp_alerts: [] }
+      - { eval_time: 73m, alertname: TidemarkWritesPossiblyLost, exp_alerts: [] }
+      - eval_time: 133m
+        alertname: TidemarkWritesPossiblyLost
+        exp_alerts:
+          - exp_labels: { severity: page, db: shop, verdict: possibly-lost }
+            exp_annotations:
+              summary: 'Acknowledged writes to shop may be lost (possibly-lost)'
+              runbook: docs/operation/runbook.md#tidemarkwritespossiblylost
+      - eval_time: 183m
+        alertname: TidemarkWritesPossiblyLost
+        exp_alerts:
+          - exp_labels: { severity: page, db: shop, verdict: unknown }
+            exp_annotations:
+              summary: 'Acknowledged writes to shop may be lost (unknown)'
+              runbook: docs/operation/runbook.md#tidemarkwritespossiblylost
+      - { eval_time: 253m, alertname: TidemarkWritesPossiblyLost, exp_alerts: [] }
+
   - name: nearly all reads fall back
     interval: 30s
     input_series:

@@ -35,6 +35,12 @@ groups:
             or
             (tidemark_node_usable{role="replica"} == 1 unless tidemark_node_staleness_seconds) * Inf
           )
+      - record: tidemark:possibly_lost:increase10m
+        # A new series counts too: a process that starts after a failover learns of lost writes from its first requests.
+        expr: |
+          sum by (db, verdict) (increase(tidemark_possibly_lost_total{verdict!="foreign"}[10m])) > 0
+          or
+          sum by (db, verdict) (tidemark_possibly_lost_total{verdict!="foreign"} unless last_over_time(tidemark_possibly_lost_total[6h] offset 10m)) > 0
 
   - name: tidemark-alerts
     rules:
@@ -59,11 +65,12 @@ groups:
           runbook: docs/operation/runbook.md#tidemarkcanaryfailing
 
       - alert: TidemarkWritesPossiblyLost
-        # A new series counts as above: a process that starts after a failover learns of lost writes from its first requests.
+        # Without a superuser, one clean switchover can give `unknown` to every earlier author, whenever they return. So that verdict
+        # pages only after a week without it, or in the hour after a failover to another listed server.
         expr: |
-          sum by (db, verdict) (increase(tidemark_possibly_lost_total{verdict!="foreign"}[10m])) > 0
+          (tidemark:possibly_lost:increase10m unless last_over_time(tidemark:possibly_lost:increase10m{verdict="unknown"}[7d] offset 10m))
           or
-          sum by (db, verdict) (tidemark_possibly_lost_total{verdict!="foreign"} unless last_over_time(tidemark_possibly_lost_total[6h] offset 10m)) > 0
+          (last_over_time(tidemark:possibly_lost:increase10m{verdict="unknown"}[1h]) and on (db) increase(tidemark_failovers_total[1h]) > 0)
         labels: { severity: page }
         annotations:
           summary: 'Acknowledged writes to {{ $labels.db }} may be lost ({{ $labels.verdict }})'

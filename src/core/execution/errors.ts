@@ -42,7 +42,7 @@ const MEANING: Readonly<Record<Verdict, string>> = {
     'is possibly lost in a failover, because it was made after the switch point from its timeline to the current one. (Timeline 0 means WAL that was lost in a restore or a crash.) Check whether the write exists, and redo it if not',
   foreign: 'belongs to another system, or to an abandoned timeline that is not an ancestor of the current one',
   unknown:
-    'belongs to another timeline, and Tidemark cannot verify that the current one includes it. If it is an older timeline, grant the privileges to read the timeline history (for PostgreSQL: npx --no tidemark grants). If it is a later one, its primary cannot be reached',
+    'belongs to another timeline, and Tidemark cannot verify that the current one includes it. If it is an older timeline, check whether the write exists. (On PostgreSQL, only a superuser can let Tidemark read the timeline history: npx --no tidemark grants.) If it is a later one, its primary cannot be reached',
 }
 
 /** There is no primary to write to. The statement was not sent. */

@@ -1,14 +1,16 @@
 /** With only the rights from `tidemark grants`: what Tidemark can find out, and what its role can do. */
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { postgresAdmin } from '../../../src/engines/postgres/admin/postgres-admin.js'
 import type { TidemarkConfig } from '../../../src/engines/postgres/index.js'
 import { FUNCTION_SCHEMA, grantsFor, quoted } from '../../../src/engines/postgres/server/grants.js'
 import { identifyServer, type RunQuery } from '../../../src/engines/postgres/server/internal-queries.js'
 import type { CheckRow } from '../../../src/engines/postgres/server/position-query.js'
 import { RememberedCheck } from '../../../src/engines/postgres/server/remembered-check.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { openWaiting, until } from '../../support/database.js'
+import { openWaiting, SECRET, until } from '../../support/database.js'
 import { failure } from '../../support/failover.js'
+import { PATIENCE_MS } from '../../support/patience.js'
 
 const USERS = 60
 const SAVE = 'INSERT INTO notes (author) VALUES ($1)'
@@ -162,6 +164,20 @@ describe('the SQL of the grants', () => {
     expect(await run('app', 'postgres', 'SELECT newest_timeline FROM tidemark.server(true)')).toEqual([
       { newest_timeline: '00000001' },
     ])
+  })
+
+  test('is not advised again by status once that administrator has run it', async () => {
+    await run('admin', 'postgres', grantsFor(['app']))
+    const url = Object.assign(new URL(own.url('primary')), { username: 'app', password: 'secret' }).href
+    const options = { secret: SECRET, connectTimeoutMs: PATIENCE_MS, pollTimeoutMs: PATIENCE_MS }
+    const [group] = await postgresAdmin([url], options).examine()
+    const db = await group!.open()
+    const problems = group!.servers[0]!.problems(db.status()[0]!, true)
+    await db.close()
+
+    const { advice } = problems.find(({ found }) => found.includes('timeline history'))!
+    expect(advice).toContain('list every standby')
+    expect(advice).not.toContain('grants')
   })
 
   test.each(['a"b', "a'b", 'a$grants$b', 'a\nb', 'a\\b', 'a%Ib', 'Ünï', 'a\u202eb'])(

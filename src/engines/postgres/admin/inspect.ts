@@ -22,6 +22,8 @@ export interface ServerFacts {
   readonly maySeeReceiver: boolean
   /** Whether the database user has the right to find out where the log's earlier timelines ended. */
   readonly mayReadHistory: boolean
+  /** Whether the SQL of `tidemark grants` has been run for this user. */
+  readonly hasGrants?: boolean
   /** The WAL receiver's state. `undefined`: no receiver runs, or the user may not see it. */
   readonly receiver: string | undefined
   readonly replayPaused: boolean
@@ -146,6 +148,7 @@ async function queryFacts(client: pg.Client): Promise<ServerFacts> {
     user: row.user,
     maySeeReceiver: row.may_see,
     mayReadHistory: row.may_read,
+    hasGrants: rights[0]!.schema !== null,
     receiver: row.receiver ?? undefined,
     replayPaused: row.paused,
     settings: row.settings,

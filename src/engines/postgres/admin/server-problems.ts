@@ -96,7 +96,8 @@ function tooOld(version: string): Problem {
   }
 }
 
-function primaryProblems({ settings, user, maySeeReceiver, mayReadHistory, isBalancingPgpool }: ServerFacts): Problem[] {
+function primaryProblems(facts: ServerFacts): Problem[] {
+  const { settings, user, maySeeReceiver, mayReadHistory, isBalancingPgpool } = facts
   const problems: Problem[] = isBalancingPgpool ? [{ severity: 'warning', ...BALANCING_PGPOOL }] : []
   if (settings.default_transaction_read_only === 'on') {
     problems.push({
@@ -134,8 +135,8 @@ function primaryProblems({ settings, user, maySeeReceiver, mayReadHistory, isBal
     problems.push({
       severity: 'note',
       found: `role "${user}" cannot read the timeline history`,
-      why: 'after a failover, Tidemark might report intact writes as possibly lost',
-      advice: grantsAdvice(user),
+      why: 'after a failover, Tidemark might report intact writes as possibly lost, and all earlier ones if the new primary was not listed',
+      advice: historyAdvice(facts),
     })
   }
   return problems
@@ -215,6 +216,13 @@ function receiverProblems({ maySeeReceiver, receiver, settings, user }: ServerFa
       isStuck: true,
     },
   ]
+}
+
+/** Grants that have left the history unreadable were run without a superuser, and running them again would change nothing. */
+function historyAdvice({ user, hasGrants }: ServerFacts): string {
+  const withoutSuperuser = 'list every standby that can be promoted, or expect the verdict "unknown" once per earlier author'
+  if (hasGrants) return `only a superuser can allow this. Without one, ${withoutSuperuser}`
+  return `${grantsAdvice(user)}. Without a superuser that does not help: ${withoutSuperuser}`
 }
 
 function grantsAdvice(user: string): string {
