@@ -1,10 +1,12 @@
 import type * as mysql from 'mysql2'
-import type pg from 'pg'
-import { expect, test } from 'vitest'
+import { createConnection } from 'mysql2/promise'
+import pg from 'pg'
+import { expect, onTestFinished, test } from 'vitest'
 import { postgresAdmin } from '../../src/engines/postgres/admin/postgres-admin.js'
 import { tidemark } from '../../src/engines/postgres/index.js'
-import { portOf, SECRET, until } from '../support/database.js'
+import { portOf, SECRET, until, withPort } from '../support/database.js'
 import { startPgBouncer } from '../support/pgbouncer.js'
+import { tcpProxy } from '../support/tcp-proxy.js'
 import { DRIVERS } from './table/drivers.js'
 import { type Cell, describeRule, type Exception, REPLICA, type Servers, Table, withoutReplicaReads } from './table/index.js'
 
@@ -24,6 +26,7 @@ const SCHEMA = {
   postgres: [
     ...COMMON,
     "CREATE USER app PASSWORD 'app' IN ROLE pg_monitor, staff",
+    "CREATE USER limited PASSWORD 'app' CONNECTION LIMIT 30 IN ROLE pg_monitor, staff",
     'GRANT ALL ON ALL TABLES IN SCHEMA public TO staff',
     `CREATE FUNCTION times_out_at(port int) RETURNS int STABLE LANGUAGE plpgsql
        AS $$ BEGIN IF port = inet_server_port() THEN RAISE query_canceled; END IF; RETURN 1; END $$`,
@@ -38,7 +41,8 @@ const SCHEMA = {
   mysql: [
     ...COMMON,
     'CREATE USER app',
-    'GRANT SELECT, DELETE, SHOW VIEW, TRIGGER, REPLICATION CLIENT ON *.* TO app',
+    'CREATE USER limited WITH MAX_USER_CONNECTIONS 30',
+    'GRANT SELECT, DELETE, SHOW VIEW, TRIGGER, REPLICATION CLIENT ON *.* TO app, limited',
     'GRANT staff TO app',
   ],
 }
@@ -187,6 +191,50 @@ describeRule("a replica's failure never reaches the application", options, serve
     })
   })
 
+  // A pooler queues its clients while its server is full.
+  if (servers.kind === 'PgBouncer') return
+
+  const pathsWithOwnLogins = servers.engine === 'mysql' ? ['pool.query'] : ['pool.query', 'proxy']
+  test.each(pathsWithOwnLogins)('a full replica is logged and gets few logins from %s, but keeps serving', async path => {
+    const [PAGES, READS] = [20, 6]
+    const LOGGED = /has too many connections/
+    const login = { ...loginOn(servers), username: 'limited' }
+
+    const port = portOf(servers.url(REPLICA))
+    const counter = await tcpProxy(port, () => port)
+    onTestFinished(() => counter.close())
+    const withLogin = (node: string) => Object.assign(new URL(servers.url(node)), login).href
+    const nodes = [withLogin('primary'), withPort(withLogin(REPLICA), counter.port)]
+    const except: Exception = cell => (cell.path !== path || cell.mode !== 'latest') && 'it logs in by the same code'
+    await using table = await Table.open(servers, { options: { nodes }, except, isComplete: true })
+
+    const cell = table.cells[0]!
+    const page = () => Promise.all(Array.from({ length: READS }, async () => cell.nodeOf(await cell.read(WHERE))))
+
+    await cell.request(async connected => {
+      const isOnReplica = async () => cell.nodeOf(await connected.read(WHERE)) === REPLICA
+      await until(isOnReplica, 'the replica serves')
+      await using _others = await takeAllConnections(withLogin(REPLICA), servers)
+      const loginsBefore = counter.connections
+      const startedAt = performance.now()
+
+      let served = 0
+      for (let i = 0; i < PAGES; i++) {
+        await page()
+        if (await isOnReplica()) served++
+      }
+
+      // One page may log in after each pause. The first pauses are short, and a slow machine sees more of the long ones.
+      const pauses = 8 + (performance.now() - startedAt) / 5_000
+      expect(counter.connections).toBeGreaterThan(loginsBefore)
+      expect(counter.connections - loginsBefore).toBeLessThan(pauses * READS)
+      expect(served).toBeGreaterThan(PAGES / 2)
+      expect(linesOf(cell, LOGGED)).toHaveLength(1)
+    })
+
+    await expect.poll(page, PATIENTLY).toEqual(Array(READS).fill(REPLICA))
+  })
+
   if (servers.kind !== 'PostgreSQL') return
 
   test('status reports the collation version', async () => {
@@ -251,6 +299,23 @@ describeRule("a replica's failure never reaches the application", options, serve
     }
   })
 })
+
+async function takeAllConnections(url: string, { engine }: Servers): Promise<AsyncDisposable> {
+  async function connect() {
+    if (engine === 'mysql') return createConnection(url)
+    const client = new pg.Client(url)
+    await client.connect()
+    return client
+  }
+
+  const taken: { end(): Promise<void> }[] = []
+  try {
+    for (;;) taken.push(await connect())
+  } catch (error) {
+    expect(String(error)).toMatch(/too many connections|max_user_connections/)
+  }
+  return { [Symbol.asyncDispose]: async () => void (await Promise.all(taken.map(each => each.end()))) }
+}
 
 function timesOutAt(port: number, { engine, here }: Servers): string {
   if (engine === 'postgres') return `SELECT port, times_out_at(${port}) FROM ${here}`

@@ -87,6 +87,10 @@ export interface LogAnswer extends LogPart {
 export interface EngineNode<L extends Lease = Lease> {
   readonly spec: NodeSpec
   readonly node: Node
+  /** @internal Connections that are open and not in use. */
+  readonly idleCount?: number
+  /** @internal Requests that wait for a connection. */
+  readonly waitingCount?: number
   /**
    * Returns a free connection, or `undefined` if there is none now. The server must not have restarted or changed its
    * role since the connection was opened, as far as `node` knows. `quick` is deprecated, and never given.
@@ -192,6 +196,10 @@ export interface Engine<S extends NodeSpec = NodeSpec, N extends EngineNode = En
   isTurnedAway?(error: unknown): boolean
   /** Whether a running server has refused the user, the password or the database. No request waits for a failover then. */
   isLoginRefused?(error: unknown): boolean
+  /** @internal Whether a server has refused a login because it has too many connections. See `failed-setups.ts`. */
+  isFull?(error: unknown): boolean
+  /** @internal Sets the listener for such refusals, if the engine's pools wait for an open connection instead of rejecting. */
+  onFull?(listener: (node: Node, error: unknown) => void): void
   /**
    * Reads a node's timeline history: its record of failovers. For each timeline with an ID below `epoch`, the record says how
    * much of it the present one includes. Tidemark uses it to determine which writes are lost. Resolves to `undefined` when

@@ -42,7 +42,7 @@ export function needsOf(scope: Scope, read?: ReadFacts): ReadNeeds {
 }
 
 export interface ExecutionContext<L extends Lease, N extends EngineNode<L>> extends AdmissionOptions {
-  readonly engine: Pick<Engine<NodeSpec, N>, 'rerouteReasonOf' | 'isLoginRefused' | 'readLog'> & RetryRule
+  readonly engine: Pick<Engine<NodeSpec, N>, 'rerouteReasonOf' | 'isLoginRefused' | 'isFull' | 'onFull' | 'readLog'> & RetryRule
   readonly cluster: Cluster
   /** Tells the operator of a problem. */
   readonly warn: (message: string) => void

@@ -29,7 +29,7 @@ import { joiningSpec, type MysqlNodeSpec, type TidemarkConfig } from './config.j
 import { entryBoard } from './connections/entry-board.js'
 import { MysqlNode } from './connections/mysql-node.js'
 import type { Driver } from './driver/driver.js'
-import { isLoginRefused, isRetryable, rerouteReasonOf } from './driver/driver-errors.js'
+import { isFull, isLoginRefused, isRetryable, rerouteReasonOf } from './driver/driver-errors.js'
 import { onOwnWire } from './driver/wire.js'
 import { POSITION } from './server/internal-queries.js'
 import { incarnationOf } from './server/positions.js'
@@ -43,11 +43,13 @@ export function mysqlEngine(
 ): Engine<MysqlNodeSpec, MysqlNode> {
   const { connectTimeoutMs: waitMs, pollTimeoutMs = DEFAULTS.pollTimeoutMs } = config
   const connected = new WeakMap<object, MysqlNode>()
+  let onFull: ((node: MysqlNode['node'], error: unknown) => void) | undefined
   return {
     authority: authorityOf(config, driver, clock, authorityLimitMs(pollTimeoutMs)),
     connect(spec, cluster) {
       const nodes = () => cluster.nodes.flatMap(each => connected.get(each) ?? [])
       const target = new MysqlNode(spec, { cluster, driver, clock, waitMs, pollTimeoutMs, nodes })
+      target.onFull = error => onFull?.(target.node, error)
       connected.set(target.node, target)
       onNode?.(target)
       return target
@@ -55,6 +57,10 @@ export function mysqlEngine(
     rerouteReasonOf,
     isRetryable,
     isLoginRefused,
+    isFull,
+    onFull(listener) {
+      onFull = listener
+    },
     entries: entryBoard(),
   }
 }

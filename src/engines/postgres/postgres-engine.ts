@@ -11,7 +11,7 @@ import { PostgresNode } from './connections/postgres-node.js'
 import { TableLog } from './connections/table-log.js'
 import { readTimelineHistory } from './connections/timeline-history.js'
 import type { Driver } from './driver/driver.js'
-import { isLoginRefused, isRetryable, rerouteReasonOf } from './driver/driver-errors.js'
+import { isFull, isLoginRefused, isRetryable, rerouteReasonOf } from './driver/driver-errors.js'
 import { timelineIdOf } from './server/decisions.js'
 
 /**
@@ -39,6 +39,7 @@ export function postgresEngine(
     isRetryable,
     isTurnedAway,
     isLoginRefused,
+    isFull,
     readLog: (node, request, timeoutMs) => node.forLatest(timeoutMs, lease => log.read(lease, request)),
     entries: ENTRY_BOARD,
     async history({ spec, node }, timelineId, timeoutMs) {

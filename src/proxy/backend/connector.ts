@@ -15,6 +15,7 @@ import { type Login, openServer } from '../login/open-server.js'
 import { Refusal, wireText } from '../wire/index.js'
 import { userSuffixOf } from './addresses.js'
 import type { ProxyNode, SocketLease } from './engine.js'
+import { FullReplicas } from './full-replicas.js'
 import { ServerConnection } from './server-connection.js'
 import { SocketCheck } from './socket-check.js'
 
@@ -37,11 +38,13 @@ export class Connector {
   readonly #checking = new Map<Node, Promise<boolean>>()
   readonly #sockets = new Set<ServerConnection>()
   readonly #check: SocketCheck
+  readonly #fullReplicas: FullReplicas
   readonly #makeRoom: () => Promise<boolean>
 
   /** `makeRoom` closes connections of the proxy's own to the primary, and resolves to whether there were any. */
   constructor(database: ProxyDatabase, { timeoutMs, isStrict }: ConnectLimit, makeRoom: () => Promise<boolean>) {
     this.#check = new SocketCheck(database)
+    this.#fullReplicas = new FullReplicas(database.clock, database.executor.failedSetups)
     this.#makeRoom = makeRoom
     database.cluster.onChange(node => {
       if (!database.cluster.nodes.includes(node)) this.#retire(node)
@@ -76,11 +79,15 @@ export class Connector {
     const { cluster, nodes } = this.#database.executor.context
     const target = nodes.get(node)
     if (target === undefined) throw new Error(`${node.id} was removed`)
+    if (node.role === 'replica') this.#fullReplicas.throwIfPaused(node, login)
+
     const suffix = wireText(userSuffixOf(urlOf(target), [...nodes.values()].map(urlOf)))
     const credential = (node === cluster.primary ? undefined : login.newestCredential?.()) ?? login.credential
     const open = () => openServer(urlOf(target), { ...login, credential }, signal, suffix)
     const server = await open().catch(async error => {
-      if (error?.code !== TOO_MANY_CONNECTIONS || node !== cluster.primary || !(await this.#makeRoom())) throw error
+      const isFull = error?.code === TOO_MANY_CONNECTIONS
+      if (isFull && node.role === 'replica') this.#fullReplicas.noteRefusal(node, login, error)
+      if (!isFull || node !== cluster.primary || !(await this.#makeRoom())) throw error
       return open()
     })
     const connection = new ServerConnection(node, server)

@@ -50,6 +50,8 @@ export interface ConnectionsContext extends Pick<LeaseHome, 'positionElsewhere'>
 type Waiter = (error: unknown, lease: PooledLease | undefined) => void
 
 export class Connections implements LeaseHome {
+  /** Called when the server has too many connections. Requests rarely get that error, because they wait for an open one. */
+  onFull: ((error: unknown) => void) | undefined
   readonly limit: number
   readonly positionElsewhere: LeaseHome['positionElsewhere']
   onGivenBack = () => {}
@@ -222,6 +224,7 @@ export class Connections implements LeaseHome {
     } catch (error) {
       wire.cut()
       this.#wires.delete(wire)
+      if (isFull(error) && this.#leases.size > 0) this.onFull?.(error)
       this.#onOpenFailed(error)
     }
   }

@@ -46,6 +46,8 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
   readonly settings: NodeSettings
   /** The answer to the check of the newest connection. */
   server: Row | undefined
+  /** Called when the server has no room for another of the application's connections. */
+  onFull: ((error: unknown) => void) | undefined
   readonly #context: NodeContext
   readonly #observer: Observer
   readonly #connections: Connections
@@ -77,6 +79,7 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
       acquire: callback => connections.acquire(callback),
     })
     connections.onGivenBack = this.#turns.onGivenBack
+    connections.onFull = error => this.onFull?.(error)
     node.waitLimitMs = context.waitMs
     node.connectionsFor = () => (Number.isFinite(connections.limit) ? connections.limit : undefined)
     if (Number.isFinite(connections.limit)) node.freeConnections = () => connections.freeCount - this.#turns.waitingCount

@@ -91,6 +91,11 @@ export function isLoginRefused(error: unknown): boolean {
   return isServerError(error) && /^(28|3D)/.test(codeOf(error))
 }
 
+/** Whether the server has refused a login because of its connection limit, or that of the role or the database. */
+export function isFull(error: unknown): boolean {
+  return isServerError(error) && codeOf(error) === '53300'
+}
+
 /** Whether PgBouncer sent this error because it could not reach its server: class 08, "connection exception". */
 function isFromPooler({ code, severity }: CodedError): boolean {
   return severity === 'FATAL' && String(code).startsWith('08')

@@ -1,0 +1,36 @@
+/**
+ * Pauses logins at a replica that has too many connections. A client's own pause is not enough, because many applications connect
+ * once per request. The limit may be a role's or a database's, so the pause applies only to the same user and database.
+ */
+import type { FailedSetups } from '../../core/execution/failed-setups.js'
+import type { Node } from '../../core/node/node.js'
+import type { Clock } from '../../core/support/clock.js'
+import { RecentMap } from '../../core/support/recent-map.js'
+import type { Login } from '../login/open-server.js'
+
+const PAUSE_MS = 5_000
+const MAX_PAUSES = 1_000
+
+const keyOf = ({ id }: Node, { user, database }: Login) => JSON.stringify([id, user, database])
+
+export class FullReplicas {
+  readonly #clock: Clock
+  readonly #failedSetups: FailedSetups
+  readonly #pauses = new RecentMap<string, { readonly until: number; readonly refusal: unknown }>(MAX_PAUSES)
+
+  constructor(clock: Clock, failedSetups: FailedSetups) {
+    this.#clock = clock
+    this.#failedSetups = failedSetups
+  }
+
+  /** During a pause, throws the server's last refusal. */
+  throwIfPaused(replica: Node, login: Login): void {
+    const pause = this.#pauses.peek(keyOf(replica, login))
+    if (pause !== undefined && this.#clock.now() < pause.until) throw pause.refusal
+  }
+
+  noteRefusal(replica: Node, login: Login, refusal: unknown): void {
+    this.#pauses.set(keyOf(replica, login), { until: this.#clock.now() + PAUSE_MS, refusal })
+    this.#failedSetups.log(replica, refusal, { isFull: true })
+  }
+}
