@@ -117,6 +117,7 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
     noted.push(each)
     const { unmarkedWrites } = world
     const wasUncertain = session.history.uncertain
+    const { doubts } = session.causal
     underWay.push(
       act(plan, each, context).then(() => {
         if (isUnaided) each.unaided = true
@@ -124,7 +125,9 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
           each.unstored = true
           each.unmarked = world.unmarkedWrites > unmarkedWrites
         }
-        if (lackedPrimary && each.byQuorum) noteQuorumInOutage(each, wasUncertain || isUnaided, world)
+        // A concurrent write of the same request may have ended in doubt.
+        const hasNewDoubt = session.causal.doubts !== doubts
+        if (lackedPrimary && each.byQuorum) noteQuorumInOutage(each, wasUncertain || isUnaided || hasNewDoubt, world)
         // Without a primary nobody can read the token store's mark, so the read says `eventual`. It still owes every stored write.
         if (session.isStored && each.achieved === 'eventual' && lackedPrimary && !each.mayDegrade) {
           each.achieved = asked

@@ -15,12 +15,14 @@ import { admits, entriesOf, type Fence, opens } from '../routing/fence.js'
 import type { Gather } from '../routing/ladder.js'
 import { NoQuorum } from '../routing/reroute.js'
 import type { Clock, Timer } from '../support/clock.js'
+import { type QuorumConnections, StillQueued } from './quorum-connections.js'
 import { proveTimeline, reportedPosition, UnprovenPosition } from './quorum-position.js'
 
 export interface GatherContext<L extends Lease> {
   readonly cluster: Cluster
   readonly nodes: ReadonlyMap<Node, EngineNode<L>>
   readonly clock: Clock
+  readonly connections: Pick<QuorumConnections<L>, 'acquire' | 'poll' | 'isOnlyQueued'>
 }
 
 interface Answered<L extends Lease> extends NodeLease<L> {
@@ -32,7 +34,7 @@ interface Answered<L extends Lease> extends NodeLease<L> {
  * Returns the connection to the node with the newest position, among `size` nodes that answered. Throws a `Reroute`,
  * which sends the read on down its ladder, in these cases:
  *
- * - Fewer nodes answer in time.
+ * - Fewer nodes answer in time. `quorum-connections.ts` decides whether a pool's queue counts.
  * - Some node does not have the timeline that the primary writes now. Positions in different timelines cannot be
  *   compared. Or each of two nodes has GTIDs that the other lacks.
  * - The newest position has not reached the fence: a node may have lost data.
@@ -43,7 +45,13 @@ export async function gatherFreshest<L extends Lease>(
   context: GatherContext<L>,
   signal: AbortSignal | undefined,
 ): Promise<NodeLease<L>> {
-  const answers = await queryPositions(step, context, signal)
+  let answers: Answered<L>[]
+  try {
+    answers = await queryPositions(step, context, signal)
+  } catch (error) {
+    if (error instanceof StillQueued) return gatherFreshest(step, fence, context, signal)
+    throw error
+  }
   publish('tidemark:quorum', () => ({ db: context.cluster.name, size: answers.length }))
 
   const best = freshest(answers, fence, context.cluster)
@@ -60,12 +68,12 @@ function queryPositions<L extends Lease>(
   signal: AbortSignal | undefined,
 ): Promise<Answered<L>[]> {
   return new Promise((resolve, reject) => {
-    const rest = [...candidates]
-    const answers: Answered<L>[] = []
-    const over = new AbortController()
     signal?.throwIfAborted()
+    const rest = [...candidates]
+    const awaited = new Set<Node>()
+    const answers: Answered<L>[] = []
     const errors: unknown[] = []
-    let timer: Timer | undefined
+    const over = new AbortController()
 
     const fail = (error: unknown) => {
       if (over.signal.aborted) return
@@ -76,16 +84,15 @@ function queryPositions<L extends Lease>(
     const abort = () => fail(signal?.reason)
     const end = () => {
       over.abort('the quorum has ended')
-      timer?.cancel()
+      timer.cancel()
       signal?.removeEventListener('abort', abort)
     }
 
     const queryNext = (): void => {
       if (over.signal.aborted) return
       const node = rest.shift()
-      // No node is left to ask, so too few can answer.
       if (node === undefined) fail(tooFewAnswers('unreachable', size, errors))
-      else queryOne(node, timeoutMs, context, over.signal).then(onAnswer, onError)
+      else queryOne(node, timeoutMs, context, over.signal, awaited).then(onAnswer, onError)
     }
     const onAnswer = (answer: Answered<L>) => {
       if (over.signal.aborted) return answer.lease.release()
@@ -95,14 +102,34 @@ function queryPositions<L extends Lease>(
       resolve(answers)
     }
     const onError = (error: unknown) => {
+      if (error instanceof StillQueued) return fail(error)
       errors.push(error)
       queryNext()
     }
 
-    timer = context.clock.setTimer(() => fail(tooFewAnswers('time-out', size, errors)), timeoutMs, { keepAlive: true })
+    const timer = startTimeout(timeoutMs, awaited, context, () => fail(tooFewAnswers('time-out', size, errors)))
     signal?.addEventListener('abort', abort, { once: true })
     for (let i = 0; i < size; i++) queryNext()
   })
+}
+
+/** Calls `onLate` after `timeoutMs`, but starts again for as long as the read only queues for connections. */
+function startTimeout<L extends Lease>(
+  timeoutMs: number,
+  awaited: ReadonlySet<Node>,
+  { clock, connections }: GatherContext<L>,
+  onLate: () => void,
+): Timer {
+  let timer: Timer
+  const start = () => {
+    const since = clock.now()
+    const onEnd = () => (connections.isOnlyQueued(awaited, since) ? start() : onLate())
+    timer = clock.setTimer(onEnd, timeoutMs, { keepAlive: true })
+    for (const node of awaited) connections.poll(node)
+  }
+
+  start()
+  return { cancel: () => timer.cancel() }
 }
 
 function tooFewAnswers(reason: 'unreachable' | 'time-out', size: number, errors: readonly unknown[]): NoQuorum {
@@ -110,15 +137,30 @@ function tooFewAnswers(reason: 'unreachable' | 'time-out', size: number, errors:
   return new NoQuorum(reason, unproven?.message ?? `fewer than ${size} usable servers have answered`, errors.at(-1))
 }
 
+/** Keeps `node` in `awaited` until it has answered or failed. */
 async function queryOne<L extends Lease>(
   node: Node,
   timeoutMs: number,
-  { cluster, nodes, clock }: GatherContext<L>,
-  signal: AbortSignal | undefined,
+  context: GatherContext<L>,
+  signal: AbortSignal,
+  awaited: Set<Node>,
 ): Promise<Answered<L>> {
-  const target = nodes.get(node)!
-  const lease = target.take() ?? (await target.acquired(undefined, signal))
+  const target = context.nodes.get(node)!
+  awaited.add(node)
+  try {
+    const lease = target.take() ?? (await context.connections.acquire(target, signal))
+    return await queryPosition({ node, lease }, target, timeoutMs, context)
+  } finally {
+    awaited.delete(node)
+  }
+}
 
+async function queryPosition<L extends Lease>(
+  { node, lease }: NodeLease<L>,
+  target: EngineNode<L>,
+  timeoutMs: number,
+  { cluster, clock }: GatherContext<L>,
+): Promise<Answered<L>> {
   // A server that accepts the position query and never answers must not keep the connection.
   const cut = clock.setTimer(() => target.cut(lease), timeoutMs, { keepAlive: true })
   try {

@@ -1,5 +1,6 @@
 /** Turns what a caller wants into the router's request: the read's fence and its ladder. */
 
+import type { Cluster } from '../cluster/cluster.js'
 import type { Outcome } from '../events/outcome.js'
 import type { EngineNode, Lease } from '../execution/engine.js'
 import type { ExecutionContext } from '../execution/execution-context.js'
@@ -81,7 +82,7 @@ export function ladderFor({ session, options, needs }: WantedRead, context: Ladd
 export function requestFor(
   read: WantedRead,
   fence: Fence,
-  context: Ladders,
+  context: Ladders & { readonly cluster: Cluster },
   bookmark: Bookmark | undefined,
   cached: CacheEntry | undefined,
   order: RequestOrder | undefined,
@@ -90,10 +91,11 @@ export function requestFor(
   const own = ladderFor(read, context)
   const addsPrimary = fence.floor === 'blocks' || (fence.floor === 'expired' && !own.some(fallsBackToPrimary))
   const ladder = addsPrimary ? ladderFor({ ...read, needs: { ...needs, primary: 'last-rung' } }, context) : own
+  const settlesLoss = fence.kind === 'possibly-lost' && context.cluster.writable
 
   return {
-    fence: lacksOnlyToken(read, fence) ? { ...fence, lacksOnlyToken: true } : fence,
-    ladder,
+    fence: acceptsQuorum(read, fence) ? { ...fence, lacksOnlyToken: true } : fence,
+    ladder: settlesLoss ? withPrimaryBeforeDegrading(ladder) : ladder,
     guarantee: needs.guarantee === 'eventual' ? undefined : needs.guarantee,
     precaution: needs.reason,
     staysOnReplicas: options.on === 'replica',
@@ -111,7 +113,19 @@ export function requestFor(
   }
 }
 
-function lacksOnlyToken({ session, needs }: WantedRead, fence: Fence): boolean {
-  if (fence.kind !== 'primary' || isTokenless(needs.guarantee)) return false
-  return session?.causal.isInDoubt === false
+/**
+ * A session keeps a lost write until the primary has served one of its reads. A ladder that degrades first would therefore do so
+ * for good, on a healthy cluster. If the ladder has a later rung for the primary, that rung's limits apply.
+ */
+function withPrimaryBeforeDegrading(ladder: Ladder): Ladder {
+  const degradesAt = ladder.findIndex(({ name, fenced }) => name === 'notReady' || !fenced)
+  const before = degradesAt < 0 ? ladder : ladder.slice(0, degradesAt)
+  if (before.some(fallsBackToPrimary)) return ladder
+
+  return [...before, ladder.find(fallsBackToPrimary) ?? PRIMARY, ...ladder.slice(before.length)]
+}
+
+/** Whether the read needs the primary only because its session is uncertain. See `routing/quorum.ts`. */
+function acceptsQuorum({ session, needs }: WantedRead, fence: Fence): boolean {
+  return fence.kind === 'primary' && session !== undefined && !isTokenless(needs.guarantee)
 }

@@ -50,6 +50,7 @@ import { type Attempt, fenceOfAttempt, mayBeStale, type Pass } from './attempt.j
 import { leaveIfUnfit, pollServerIfDue } from './balanced-connection.js'
 import { freshnessOf } from './freshness-of.js'
 import { gatherFreshest } from './gather.js'
+import { QuorumConnections } from './quorum-connections.js'
 import { ReadFailures } from './read-failures.js'
 import { enterRead, formOf, type ReadAnswer, readFloor } from './read-form.js'
 import { ReadOrder } from './read-order.js'
@@ -287,7 +288,11 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
 
   /** For a quorum read: asks several nodes for their positions, and keeps the connection of the newest. */
   async #connectToFreshest(attempt: Attempt<L>, to: Gather): Promise<void> {
-    attempt.connection = await gatherFreshest(to, fenceOfAttempt(attempt), this.#parts.context, this.#read.options.signal)
+    const { cluster, nodes, clock } = this.#parts.context
+    const { ladder, signal } = attempt.walk.request
+    const connections = new QuorumConnections(this.#parts, ladder)
+
+    attempt.connection = await gatherFreshest(to, fenceOfAttempt(attempt), { cluster, nodes, clock, connections }, signal)
     attempt.connection.node.inFlight++
   }
 

@@ -19,10 +19,11 @@
  * an older copy. So the freshest node must satisfy the session's fence as well. If it does not, the next rung
  * is tried.
  *
- * **While the primary is down**, the replicas alone form the quorum (`read/quorum-position.ts`). It then also serves a known user
- * without a token, whose fence would be the primary's position. That user sees every write that a quorum has acknowledged. The
- * outcome still says `eventual`, because read-your-writes also covers a write that skipped the policy or outlasted its timeout,
- * and nothing shows that there was none. `latest` and an in-doubt commit ask for such writes, so they need the primary.
+ * **While the primary is down**, the replicas alone form the quorum (`read/quorum-position.ts`). It then also serves an uncertain
+ * session, whose fence would be the primary's position. That user sees every write that a quorum has acknowledged. The outcome
+ * still says `eventual`, because read-your-writes also covers a write that skipped the policy, outlasted its timeout or is in
+ * doubt. The cause of the uncertainty does not matter, since a token does not record it: the token of a user whose first request
+ * wrote looks like that of an in-doubt commit. `latest` accepts no weaker outcome, so it needs the primary.
  */
 import type { Cluster } from '../cluster/cluster.js'
 import { hasPosition } from '../cluster/target.js'
@@ -67,7 +68,7 @@ export interface Quorum extends Rung, WritePolicy {
  * - As a rung, it queries the positions of that many servers and reads from the freshest.
  * - As a write policy, it acknowledges a write when that many servers have applied it.
  *
- * `timeoutMs` limits both.
+ * `timeoutMs` limits both. A read that the primary cannot take over may queue longer for a connection to a server that responds.
  */
 export function quorum(size: number | 'majority' = 'majority', options: QuorumOptions = {}): Quorum {
   if (size !== 'majority' && !(Number.isInteger(size) && size >= 1)) {

@@ -1,6 +1,6 @@
 /** Quorum reads while the primary is down. `core/read/quorum-position.ts` has the argument. */
 import { describe, expect, test } from 'vitest'
-import { simulatedWorld } from '../../../test/engines/simulated-world.js'
+import { readInHalves, simulatedWorld } from '../../../test/engines/simulated-world.js'
 import { quorum } from '../../core/routing/quorum.js'
 import { replica } from '../../core/routing/replica.js'
 import { COMMITTED } from '../../core/routing/write-policy.js'
@@ -37,7 +37,7 @@ describe.each([
       cluster.crash(id)
       await pass(1_000)
     }
-    return { cluster, pass, start, reader, write, read, crash }
+    return { cluster, simulation, during, pass, start, reader, write, read, crash }
   }
 
   /** Only one of the two replicas has the write. */
@@ -65,11 +65,59 @@ describe.each([
     await expect(read(reader.session(token, { user }))).rejects.toThrow('none of its servers is known to have all the writes')
   })
 
-  test('an in-doubt commit needs the primary', async () => {
+  test('a user whose first request wrote is served with her token as without it', async () => {
+    const { reader, read, during, crash } = await begin()
+    const first = reader.session(undefined, { user: 'ann' })
+    await during(() => first.write([['k', 'new']]))
+    await crash('a')
+
+    for (const token of [first.token(), undefined]) {
+      const session = reader.session(token, { user: 'ann' })
+      expect(await read(session)).toMatchObject({ ...FOUND, guarantee: 'eventual' })
+      expect(session.freshness).toBe('stale')
+    }
+  })
+
+  test('after an in-doubt commit the outcome claims no guarantee, and the doubt remains', async () => {
     const { reader, read } = await outage()
     const session = reader.session()
     session.causal.doubt()
-    await expect(read(session)).rejects.toThrow('commits that no quorum has acknowledged')
+    expect(await read(session)).toMatchObject({ ...FOUND, guarantee: 'eventual' })
+    expect([session.freshness, session.history.uncertain]).toEqual(['stale', true])
+  })
+
+  /** Starts `length` reads that take `readMs` each. Resolves to the servers that have answered, and the codes of the errors. */
+  async function burst(
+    { reader, simulation, during }: Awaited<ReturnType<typeof begin>>,
+    length: number,
+    readMs: number,
+    options = {},
+  ) {
+    const work = () => new Promise<void>(resolve => simulation.after(readMs, resolve))
+    const read = () => readInHalves(reader, reader.session(undefined, options), work).catch(error => error.code)
+    return [...new Set(await during(() => Promise.all(Array.from({ length }, read))))].sort()
+  }
+
+  test.each([
+    ['many reads, for longer than the default limit for connecting', 200, 300],
+    ["reads that are slower than the quorum's timeout", 20, 1_500],
+  ])('a read queues behind %s', async (_what, length, readMs) => {
+    expect(await burst(await outage(), length, readMs)).toEqual(['c'])
+  })
+
+  test('a primary that is up takes over from a long queue', async () => {
+    expect(await burst(await begin(), 200, 300)).toEqual(['a', 'b', 'c'])
+  })
+
+  test.each([1, 200])("a silent replica holds %i reads only for the quorum's timeout", async length => {
+    const world = await outage()
+    await world.read(world.reader.session())
+    world.cluster.freeze('b')
+
+    const startedAt = world.simulation.now()
+    const ladder = [quorum('majority', { timeoutMs: 100 })]
+    expect(await burst(world, length, 300, { ladder })).toEqual(['TIDEMARK_NOT_SERVED'])
+    expect(world.simulation.now() - startedAt).toBeCloseTo(100)
   })
 
   test('latest needs the primary', async () => {
