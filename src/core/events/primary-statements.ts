@@ -29,6 +29,12 @@ const UNREADABLE = '(a text that could not be read)'
 
 const rankOf = ({ startRank, count }: Entry) => startRank + count
 
+/** The text as the list and the statement log show it. See {@link PrimaryStatements} for `withoutValues`. */
+export function listedText(original: string | undefined, withoutValues = (text: string): string | undefined => text): string {
+  const bare = typeof original === 'string' ? withoutValues(original.slice(0, MAX_READ_CHARACTERS)) : undefined
+  return (bare ?? UNREADABLE).slice(0, MAX_CHARACTERS)
+}
+
 export class PrimaryStatements {
   readonly #withoutValues: (text: string) => string | undefined
   readonly #byReason = new Map<PrimaryReason, Map<string, Entry>>()
@@ -55,7 +61,7 @@ export class PrimaryStatements {
   }
 
   #entryFor(original: string | undefined, reason: PrimaryReason, entries: Map<string, Entry>): Entry {
-    const cut = ((original && this.#withoutValues(original.slice(0, MAX_READ_CHARACTERS))) ?? UNREADABLE).slice(0, MAX_CHARACTERS)
+    const cut = listedText(original, this.#withoutValues)
     const known = entries.get(cut)
     if (known !== undefined) return known
     if (this.#size === MAX_ENTRIES) this.#dropRarerHalf()

@@ -43,6 +43,8 @@ interface TravellersRead<R> {
   readonly here: (own: Session, signal: AbortSignal) => Promise<R>
   /** Reads in another region, by a session that was opened there. */
   readonly there: (own: Session, signal: AbortSignal) => Promise<R>
+  /** Called with the outcome of the answer that has won. */
+  readonly onServed?: ((outcome: Outcome) => void) | undefined
 }
 
 /** One region's answer. Calling it records the read in the session and the statistics, so only the winner is called. */
@@ -188,6 +190,7 @@ class ReadInRegions<R> {
   #count(outcome: Outcome | undefined): void {
     const { session } = this.#read
     session.lastOutcome = outcome
+    if (outcome !== undefined) this.#read.onServed?.(outcome)
     if (outcome !== undefined && !session.quiet) publish('tidemark:read', () => ({ db: session.db, ...outcome }))
   }
 }

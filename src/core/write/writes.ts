@@ -88,6 +88,8 @@ export interface WriteOptions<R, L extends Lease = Lease> {
   readonly reason?: PrimaryReason | undefined
   /** Called when such a read has been served and counted. Must not throw. */
   readonly onServed?: ((outcome: Outcome) => void) | undefined
+  /** @internal Called if the result must wait for commit wait or for the write policy. */
+  readonly onHeld?: (() => void) | undefined
   /**
    * How often replicas have refused the read because it needs the primary. Default 0.
    *
@@ -235,6 +237,7 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     }
 
     const acknowledged = this.#waitForReplicas(request, sent, held)
+    if (acknowledged !== undefined) options.onHeld?.()
     if (acknowledged !== undefined) await acknowledged
     return sent.result as R
   }

@@ -41,6 +41,7 @@ import { runStream, type StreamWork } from './client-states/run-stream.js'
 import { runsAnywhere, Unconnected } from './client-states/unconnected.js'
 import { Untouched } from './client-states/untouched.js'
 import { type ClientStatement, type SqlHeldConnection, type StatementResult, sessionOf } from './held-connection.js'
+import { entryOf, needsEntry, withEntry } from './logged-options.js'
 import type { PlainTransaction } from './plain-transaction.js'
 import { type CallersOptions, type QueryOptions, WAIT_SIGNAL } from './query-options.js'
 import type { Input, SqlTypes, Values } from './sql-types.js'
@@ -161,6 +162,9 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
    * wait holds the later statements, too.
    */
   async run(input: Input<T>, values?: Values<T>, options = NO_OPTIONS): Promise<T['result']> {
+    const entry = needsEntry(options) && this.statements.beginEntry(this.#options.scope(), this.statements.textOf(input))
+    if (entry) return await entry.endAfter(this.run(input, values, withEntry(options, entry)))
+
     let done: StatementResult<T['result']>
     try {
       const endsTransaction = () => this.inTransaction && this.#factsOf(input).kind === 'end'
@@ -170,6 +174,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     }
 
     const acknowledged = done.acknowledge?.(options.signal)
+    if (acknowledged !== undefined) entryOf(options)?.noteHeld()
     if (acknowledged !== undefined) await acknowledged
     return done.result
   }
@@ -206,6 +211,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
       throw error
     }
 
+    entryOf(options)?.noteOutcome(connection.transaction.reads.outcome)
     const preparing = this.#keep(connection, this.#firstStateOn(connection, plain))
     if (preparing !== undefined) await preparing
     return connection
@@ -313,8 +319,19 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   /** Lends `work` a connection for a cursor or a stream. Call it within {@link enqueue}. */
   protected async stream(text: string | undefined, work: StreamWork<T, C>): Promise<unknown> {
     const scope = this.#options.scope(text)
+    const entry = needsEntry(NO_OPTIONS) ? this.statements.beginEntry(scope, text) : undefined
+    if (entry === undefined) return await this.#stream(scope, text, NO_OPTIONS, work)
+
+    const noteFailure = (error: unknown) => {
+      entry.hasFailed = error !== undefined
+      return error
+    }
+    return await entry.endAfter(this.#stream(scope, text, withEntry(NO_OPTIONS, entry), work).then(noteFailure))
+  }
+
+  async #stream(scope: Scope, text: string | undefined, own: QueryOptions, work: StreamWork<T, C>): Promise<unknown> {
     try {
-      const options = this.#optionsFor(scope, text, NO_OPTIONS)
+      const options = this.#optionsFor(scope, text, own)
       const ready = this.#whenReady(scope, text, options)
       if (ready !== undefined) await ready
       return await runStream(this, { scope, text, options }, work)

@@ -6,6 +6,7 @@
  * - A connection to a replica: until its read-only transaction or its stream has ended. So it is in a dry run, if the
  *   primary has only stood in for a replica. The client's later reads then count as they would with replicas.
  */
+import type { Outcome } from '../../core/events/outcome.js'
 import type { PrimaryReason } from '../../core/events/primary-reason.js'
 import type { Scope } from '../../core/execution/execution-context.js'
 import type { Session } from '../../core/session/session.js'
@@ -13,6 +14,7 @@ import type { Transaction } from '../../core/transaction/transaction.js'
 import type { Step, StepAnswer, StepOutcome, StepPlan } from '../../core/transaction/transaction-steps.js'
 import { consequencesOf } from './consequences.js'
 import { type DryRunStatement, DryRunTransaction } from './dry-run-refusals.js'
+import { entryOf } from './logged-options.js'
 import { NeedsPrimaryError, whyPrimary } from './needs-primary-error.js'
 import { primaryReasonOf } from './primary-reason-of.js'
 import type { QueryOptions } from './query-options.js'
@@ -188,13 +190,13 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
    * NeedsPrimaryError} when this replica cannot run the statement: nothing was sent then. `canMove`: see `Step.canMove`.
    */
   async query(statement: ClientStatement<T>, canMove = false): Promise<StatementResult<T['result']>> {
-    const { classified, scope, options } = statement
+    const { classified, options } = statement
     options.signal?.throwIfAborted()
     const text = this.#statements.textOf(statement.input)
     const step = this.#stepOf(statement, text, canMove)
-    const outcome = await this.transaction.run(step, plan => this.send(statement, plan))
+    const outcome = await this.transaction.run(step, plan => this.#noteSent(statement, this.send(statement, plan)))
     this.ended(classified, outcome)
-    if (outcome.served !== undefined) this.#statements.noteServed(scope, text, outcome.served)
+    this.#noteServed(statement, text, outcome.served)
     if (outcome.error !== undefined) throw outcome.error
     const { timeout } = this
     if (timeout === undefined) return outcome
@@ -211,14 +213,15 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
     send: (onEnd: () => void) => Promise<StepAnswer<unknown>>,
   ): Promise<unknown> {
     const step = this.#stepOf(statement, undefined, false)
-    const outcome = await this.transaction.stream(step, send)
+    const outcome = await this.transaction.stream(step, onEnd => this.#noteSent(statement, send(onEnd)))
     this.ended(statement.classified, outcome)
-    if (outcome.served !== undefined)
-      this.#statements.noteServed(statement.scope, this.#statements.textOf(statement.input), outcome.served)
+    this.#noteServed(statement, this.#statements.textOf(statement.input), outcome.served)
     if (outcome.error !== undefined) return outcome.error
     if (step.consequences?.getsPolicy === 'in-transaction') return undefined
 
-    return outcome.acknowledge?.(statement.options.signal)?.catch((notApplied: unknown) => notApplied)
+    const acknowledged = outcome.acknowledge?.(statement.options.signal)
+    if (acknowledged !== undefined) entryOf(statement.options)?.noteHeld()
+    return acknowledged?.catch((notApplied: unknown) => notApplied)
   }
 
   /** Gives the connection back. The engine's lease clears its state before the next user gets it. */
@@ -261,6 +264,19 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
   /** Whether it is a SET in the form of a SELECT. Like our own statements it counts as no read, or it would inflate the offload. */
   protected isSetting(_classified: T['classified']): boolean {
     return false
+  }
+
+  #noteSent<A>({ options }: ClientStatement<T>, answer: Promise<A>): Promise<A> {
+    return entryOf(options)?.sentTo(this.transaction.node.id, answer) ?? answer
+  }
+
+  #noteServed({ scope, options }: ClientStatement<T>, text: string | undefined, served: Outcome | undefined): void {
+    if (served === undefined) return
+    this.#statements.noteServed(scope, text, served)
+
+    // The first read's outcome also has the wait of its BEGIN, which the log has shown already.
+    const entry = entryOf(options)
+    if (entry !== undefined) entry.reason = served.reason
   }
 
   #asOnReplica(sent: ClientStatement<T>): DryRunStatement {

@@ -4,7 +4,8 @@ import type { Executor } from '../../core/database/executor.js'
 import { publish } from '../../core/events/events.js'
 import type { Outcome } from '../../core/events/outcome.js'
 import type { PrimaryReason } from '../../core/events/primary-reason.js'
-import { PrimaryStatements } from '../../core/events/primary-statements.js'
+import { listedText, PrimaryStatements } from '../../core/events/primary-statements.js'
+import { LoggedStatement } from '../../core/events/statement-log.js'
 import { NoPrimaryError } from '../../core/execution/errors.js'
 import type { NodeLease, ReadScope, Scope } from '../../core/execution/execution-context.js'
 import type { Node } from '../../core/node/node.js'
@@ -19,6 +20,7 @@ import type { BeginDeferral } from './begin-deferral.js'
 import type { Classifier } from './classified.js'
 import { consequencesOf } from './consequences.js'
 import { DryRunRefusals } from './dry-run-refusals.js'
+import { entryOf, needsEntry, originOf, withEntry } from './logged-options.js'
 import type { Opening } from './opening.js'
 import { primaryReasonOf } from './primary-reason-of.js'
 import { type CallersOptions, type QueryOptions, WAIT_SIGNAL } from './query-options.js'
@@ -125,6 +127,9 @@ export abstract class SqlStatements<T extends SqlTypes> {
   /** Runs one statement outside a transaction. `on`: the caller's own connection to the primary, if it has one. */
   run(scope: Scope, input: Input<T>, values: Values<T>, options = NO_OPTIONS, on?: NodeLease<T['lease']>): Promise<T['result']> {
     const text = this.textOf(input)
+    const entry = needsEntry(options) ? this.beginEntry(scope, text) : undefined
+    if (entry !== undefined) return entry.endAfter(this.run(scope, input, values, withEntry(options, entry), on))
+
     const ready = this.readyFor(scope, on === undefined ? text : undefined, options)
     if (ready === undefined) return this.#route(scope, input, values, text, options, on)
     return untilAborted(ready, options.signal).then(() => this.#route(scope, input, values, text, options, on))
@@ -149,6 +154,15 @@ export abstract class SqlStatements<T extends SqlTypes> {
     const inPart = scopes.map(table => `${table} in part`)
     if (statement.kind === 'read') return own === undefined ? scopeIds([...scopes, ...inPart]) : [...own, ...scopeIds(scopes)!]
     return own === undefined ? scopeIds(scopes) : [...own, ...scopeIds(inPart)!]
+  }
+
+  /** @internal Begins a statement's entry in the log of `NODE_DEBUG`. Tidemark's own sessions get none. */
+  beginEntry(scope: Scope, text: string | undefined): LoggedStatement | undefined {
+    const session = typeof scope === 'object' ? scope : undefined
+    if (session?.quiet) return undefined
+
+    const listed = listedText(text, each => this.withoutValues(each))
+    return new LoggedStatement(this.executor.clock, session && originOf(session), listed)
   }
 
   /** To be called when a read has been served. Enters it into {@link reasons} if the primary has answered. */
@@ -193,7 +207,7 @@ export abstract class SqlStatements<T extends SqlTypes> {
 
   protected write(scope: Scope, statement: PendingStatement<T>, given: WriteOptionsOf<T>): Promise<T['result']> {
     const { options, send, recover } = this.writerOf(scope, statement, given)
-    const sent = this.executor.write(scope, options, send)
+    const sent = this.executor.write(scope, options, entryOf(statement.options)?.watch(send) ?? send)
     return recover === undefined ? sent : sent.catch(recover)
   }
 
@@ -219,7 +233,8 @@ export abstract class SqlStatements<T extends SqlTypes> {
       (own as Querying).query(input, values, { ...options, guarantee: undefined, signal })
     const here = (own: Session, signal: AbortSignal) => this.#read(own, { ...statement, options: { ...options, signal } })
     const { context } = this.executor
-    return readSoonest({ session: scope as Querying, options, signal: options.signal, context, elsewhere, here, there })
+    const onServed = entryOf(options)?.noteOutcome
+    return readSoonest({ session: scope as Querying, options, signal: options.signal, context, elsewhere, here, there, onServed })
   }
 
   /**
@@ -259,12 +274,18 @@ export abstract class SqlStatements<T extends SqlTypes> {
       scopes: this.scopesOf(classified, options),
       tables: () => this.classifier.classify(text).scopes,
       own: options.cache === undefined ? undefined : this.ownRows(options.cache),
-      onServed: (outcome: Outcome) => this.noteServed(scope, text, outcome),
+      onServed: (outcome: Outcome) => this.#onServed(scope, statement, outcome),
     }
-    return this.executor.read(scope, read, this.readerOf(scope, statement)).catch(error => {
+    const send = this.readerOf(scope, statement)
+    return this.executor.read(scope, read, entryOf(options)?.watch(send) ?? send).catch(error => {
       if (error instanceof PrimaryNeeded) return this.moveToPrimary(scope, statement, error)
       throw this.failed(error)
     })
+  }
+
+  #onServed(scope: Scope, { text, options }: PendingStatement<T>, outcome: Outcome): void {
+    this.noteServed(scope, text, outcome)
+    entryOf(options)?.noteOutcome(outcome)
   }
 
   #onPrimary(
@@ -273,7 +294,7 @@ export abstract class SqlStatements<T extends SqlTypes> {
     fallback?: PrimaryNeeded['reason'],
     reason?: PrimaryReason,
   ): Promise<T['result']> {
-    const { classified, options, on, text } = statement
+    const { classified, options, on } = statement
     const isRead = classified.statement.kind === 'read'
     return this.write(scope, statement, {
       on,
@@ -288,7 +309,8 @@ export abstract class SqlStatements<T extends SqlTypes> {
       consequences: consequencesOf(classified, { path: 'single', fallback }),
       fallback,
       reason: isRead ? (reason ?? primaryReasonOf({ classified, scope, options }, on !== undefined)) : undefined,
-      onServed: isRead ? outcome => this.noteServed(scope, text, outcome) : undefined,
+      onServed: isRead ? outcome => this.#onServed(scope, statement, outcome) : undefined,
+      onHeld: entryOf(options)?.noteHeld,
       own: options.cache === undefined ? undefined : this.ownRows(options.cache),
     })
   }

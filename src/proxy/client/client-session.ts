@@ -1,6 +1,8 @@
 /** One client, from its login to its end: reads its requests, and decides what the loss of the primary means for it. */
+
 import type { Socket } from 'node:net'
 import type { PrimaryStatements } from '../../core/events/primary-statements.js'
+import { statementLog } from '../../core/events/statement-log.js'
 import { untilAborted } from '../../core/support/until-aborted.js'
 import type { Context } from '../backend/context.js'
 import type { Receiver, ServerConnection } from '../backend/server-connection.js'
@@ -15,6 +17,7 @@ import { CommitGate } from './commit-gate.js'
 import { Heartbeat } from './heartbeat.js'
 import { Output } from './output.js'
 import { PreparedStatements } from './prepared-statements.js'
+import { RequestLog } from './request-log.js'
 import { type Request, RequestReader } from './request-reader.js'
 import { Router } from './router.js'
 import { Servers } from './servers.js'
@@ -64,7 +67,8 @@ export class ClientSession implements Client, Receiver {
   /** Of that connection's login. The client logs in once, so it gets none from a replica or a later primary. */
   notices: readonly Buffer[] = []
   readonly #database: string
-  readonly #router = new Router(this)
+  readonly #log: RequestLog | undefined = statementLog.isOn ? new RequestLog(this) : undefined
+  readonly #router = new Router(this, this.#log)
   readonly #requests: RequestReader
   readonly #writes: WriteCounter
   #socket: Socket | undefined
@@ -158,6 +162,7 @@ export class ClientSession implements Client, Receiver {
     }
     this.#reconnecting?.abort()
     this.#router.close()
+    this.#log?.close()
     this.heartbeat.stop()
     this.servers.close()
     this.context.catalogs.leave(this.#database)
@@ -281,6 +286,7 @@ export class ClientSession implements Client, Receiver {
 
   mustHold(bytes: Buffer, at: number, step: WireStep | undefined): boolean {
     this.#writes.note(bytes, at, step)
+    this.#log?.noteMessage(bytes[at], step)
     const { commitWait } = this.context.database.executor
     if (commitWait === undefined && !this.context.hasSecret) return false
     return this.gate.isEnd(bytes, at, step) && (commitWait ?? this.tokens.session) !== undefined
@@ -330,6 +336,7 @@ export class ClientSession implements Client, Receiver {
 
   onProgress(): void {
     this.gate.onProgress()
+    this.#log?.onProgress()
     if (this.#isIdle) this.state.onIdle()
     this.#work()
   }

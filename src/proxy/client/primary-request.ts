@@ -161,7 +161,7 @@ class PrimaryRequest {
   }
 }
 
-function countsAsRead({ statement }: Classified): boolean {
+export function countsAsRead({ statement }: Classified): boolean {
   const { kind, sets, takesSnapshot, relations, declaresCursor } = statement
   const onlySets = sets.length > 0 && relations.length === 0
   return (kind === 'read' || declaresCursor) && takesSnapshot && !onlySets

@@ -49,6 +49,8 @@ export class ReplicaRead {
   readonly request: Request
   readonly needs: Needs
   isCancelled = false
+  /** How long it has waited for replication. */
+  waitedMs = 0
   readonly #scope: ReadScope
   readonly #onEnd: (end: ReadEnd) => void
   #reading!: Reading<SocketLease, ProxyNode>
@@ -254,6 +256,7 @@ export class ReplicaRead {
       this.#giveUp()
       return
     }
+    this.waitedMs = outcome?.waitedMs ?? 0
     if (outcome?.possiblyLost) this.client.output.write(POSSIBLY_LOST)
     if (outcome === undefined) this.#choose()
     else if (answer.result === undefined) this.#giveUp(outcome)

@@ -13,6 +13,7 @@
  * A *request* is a series of protocol messages (*steps*). It is *open* while the primary waits for its rest. The primary is
  * *quiet* when it has answered every step. A transaction that cannot move is *pinned* to the primary. Begin at `route`.
  */
+
 import type { Node } from '../../core/node/node.js'
 import { CHECK_WAIT_MS } from '../../engines/postgres/statement/catalog-classifier.js'
 import type { ServerConnection } from '../backend/server-connection.js'
@@ -28,6 +29,7 @@ import { onlyCloses, onlyPrepares, preparingSteps, withSync } from './preparatio
 import { type Fallback, noteOnPrimary, startsStatement } from './primary-request.js'
 import { requestedGuarantee } from './read-scope.js'
 import { type ReadEnd, ReplicaRead } from './replica-read.js'
+import type { RequestLog } from './request-log.js'
 import type { Request } from './request-reader.js'
 
 /**
@@ -50,6 +52,7 @@ const NO_SETTINGS = because('connection-state', "the connection's settings could
 
 export class Router {
   readonly #client: Client
+  readonly #log: RequestLog | undefined
   #flow: Flow = 'pipelined'
   /** The request that the proxy is working on, and that the primary does not have. */
   #current: 'none' | 'waiting' | 'cancelled' = 'none'
@@ -59,8 +62,9 @@ export class Router {
   #lastNode: Node | undefined
   #lastWords = ''
 
-  constructor(client: Client) {
+  constructor(client: Client, log: RequestLog | undefined) {
     this.#client = client
+    this.#log = log
   }
 
   /**
@@ -74,6 +78,8 @@ export class Router {
    * A stage that returns `request` postpones it: the client's session routes it again when the primary is quiet.
    */
   route(request: Request): Routed {
+    this.#log?.begin(request)
+
     const client = this.#client
     const { primary } = client.servers
     if (primary === undefined) return this.#flow === 'discarding' ? this.#discard(request) : this.#reconnect(request)
@@ -192,6 +198,7 @@ export class Router {
 
     const answers = steps.flatMap(step => answerTo(step, result))
     if ('error' in result) return this.#refuse(request, Buffer.concat([...answers, result.error]))
+    this.#log?.noteAnswered(steps)
 
     const report = tokens.report()
     if (report !== undefined) answers.push(report)
@@ -218,6 +225,7 @@ export class Router {
   #refuse(request: Request, error: Buffer): undefined {
     const { output, servers, transaction } = this.#client
     transaction.fail(servers.primary?.status)
+    this.#log?.noteAnswered(request, { hasFailed: true })
 
     const last = request.at(-1)!
     if (last.type === FRONT.sync || (last.isFinal && request.length === 1)) return this.#finish([error])
@@ -292,6 +300,7 @@ export class Router {
   }
 
   #afterRead(request: Request, primary: ServerConnection, end: ReadEnd, onPrimary: OnPrimary): Routed {
+    if (this.#log !== undefined) this.#log.waitedMs = this.#read?.waitedMs ?? 0
     this.#read = undefined
     if (!('node' in end)) return this.#fallBack(request, primary, end, onPrimary)
 
@@ -301,6 +310,7 @@ export class Router {
 
     this.#lastNode = end.node
     this.#lastWords = end.words
+    this.#log?.noteAnswered(request, { replica: end.node, hasFailed: end.hasError })
     return undefined
   }
 
@@ -396,6 +406,7 @@ export class Router {
     const first = request[0]!
     const isAlone = first.type === FRONT.query && primary.isQuiet && !primary.expected.isOpen
     state.earlier.begin(isAlone && primary.status === STATUS.idle ? first.bytes : undefined)
+    this.#log?.noteSent(steps, primary, why.reason)
     noteOnPrimary(request, why, this.#client, primary)
     if (request.some(countsAsLast)) {
       this.#lastNode = primary.node

@@ -8,6 +8,7 @@ import type { Share } from '../../../core/fairness/pool-shares.js'
 import { MAX_TIMER_MS } from '../../../core/support/kinds.js'
 import { type Callback, callBack } from '../../sql/callback.js'
 import type { PoolParts } from '../../sql/dialect.js'
+import { UNLOGGED } from '../../sql/logged-options.js'
 import { shareOf } from '../../sql/read-pool.js'
 import { optionsFor } from '../../sql/with-options/options-call.js'
 import { timedOut } from '../connections/connections.js'
@@ -187,7 +188,8 @@ export class RoutedPool extends EventEmitter {
       const hasRoute = nodes().length > 1 && nodes().some(({ node }) => node.usable)
       const mayRoute = hasRoute && scope() !== 'primary'
       const { template } = this
-      if (mayRoute && template.serverStatus === undefined) await statements.run('eventual', 'SELECT 1', undefined).catch(() => {})
+      if (mayRoute && template.serverStatus === undefined)
+        await statements.run('eventual', 'SELECT 1', undefined, UNLOGGED).catch(() => {})
       // Without autocommit, the first read begins a transaction.
       if (!mayRoute || !((template.serverStatus ?? AUTOCOMMIT) & AUTOCOMMIT)) await connection.checkout.connect()
       return connection

@@ -1,0 +1,44 @@
+import { expect, test } from 'vitest'
+import { CollectedLog } from '../../../test/support/statement-log.js'
+import { VirtualClock } from '../support/virtual-clock.js'
+import type { Outcome } from './outcome.js'
+import { LoggedStatement } from './statement-log.js'
+
+test('separates the time until the answer from the wait after it', async () => {
+  using log = new CollectedLog()
+  const clock = new VirtualClock()
+  const entry = new LoggedStatement(clock, 'POST /notes', 'COMMIT')
+
+  await clock.advance(2)
+  await entry.sentTo('primary', Promise.resolve())
+  await clock.advance(5)
+  entry.noteHeld()
+  entry.end()
+
+  expect(log.printed).toEqual(['POST /notes  primary     7.0 ms  waited 5.0 ms  COMMIT'])
+})
+
+test("shows a read's region, reason and wait, but not its error", async () => {
+  using log = new CollectedLog()
+  const entry = new LoggedStatement(new VirtualClock(), undefined, 'SELECT 1')
+
+  entry.noteOutcome({ region: 'eu', node: 'primary', reason: 'behind', waitedMs: 3 } as Outcome)
+  await expect(entry.endAfter(Promise.reject(new Error('private')))).rejects.toThrow('private')
+
+  expect(log.lines).toEqual([{ origin: '-', server: 'eu/primary', notes: 'behind, waited 3.0 ms, failed', text: 'SELECT 1' }])
+})
+
+test.each([...'\n\r\v\b\0\x1b\x7f\x85\x9b\u2028\u2029\u202e'].map(each => each.charCodeAt(0)))(
+  'no column can print the character %i',
+  code => {
+    using log = new CollectedLog()
+    const character = String.fromCharCode(code)
+    const text = `größe${character}[2J`
+    const entry = new LoggedStatement(new VirtualClock(), text, text)
+    entry.server = text
+    entry.end()
+
+    expect(log.printed[0]).not.toContain(character)
+    expect(log.printed[0]?.match(/größe/g)).toHaveLength(3)
+  },
+)
