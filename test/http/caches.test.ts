@@ -24,6 +24,7 @@ beforeAll(async () => {
     if (req.params.what === 'doubt') db.current.causal.doubt()
     if (req.params.what === 'maybe') await db.current.wrote(Position.at('7/1', 1n), undefined, false)
     if (req.params.what === 'lose') db.current.settle(Position.at('7/2', 1n), db.current.causal.doubts, db.current.history.writes)
+    if (req.query.freshness) db.current.served.degradeTo(req.query.freshness)
     if (req.method === 'POST') res.writeHead(200).end()
     else res.send(`answer ${++served}`)
   })
@@ -94,6 +95,21 @@ test('headers that only a CDN obeys say no, too', async () => {
   const said = (answer: HttpResponse | undefined) => Object.keys(says).flatMap(name => answer!.all(name))
   expect(said(written)).toEqual(['no-store', 'no-store'])
   expect(said(read)).toEqual(['max-age=60', 'max-age=60'])
+})
+
+test.each([
+  ['stale', 'read', 'public, max-age=60', 'public, max-age=60', []],
+  ['stale', 'read', 's-maxage=60', 's-maxage=60', []],
+  ['stale', 'read', 'max-age=60', 'private, max-age=60, no-store', ['stale']],
+  ['stale', 'write', 'public', 'private, no-store', ['stale']],
+  ['cached', 'read', 'public', 'private, no-store', ['cached']],
+  ['possibly-lost', 'read', 'public', 'private, no-store', ['possibly-lost']],
+])('a %s response to a %s with "%s" gets "%s"', async (freshness, what, said, becomes, reported) => {
+  const query = new URLSearchParams({ freshness, says: JSON.stringify({ 'Cache-Control': said }) })
+  const response = await send(origin, 'GET', `/degraded/${what}?${query}`)
+
+  expect(response.all('Cache-Control')).toEqual([becomes])
+  expect(response.all('Tidemark-Freshness')).toEqual(reported)
 })
 
 describe('a client with an API key and without a token', () => {

@@ -1,7 +1,7 @@
 /** Reports `session.freshness` to the client. */
 import { type Freshness, isWorse } from '../../core/session/freshness.js'
 import type { HeaderWriter } from '../protocol/headers.js'
-import { keepFromSharedCaches } from './cache-control.js'
+import { isForSharedCaches, keepFromSharedCaches } from './cache-control.js'
 
 const FRESHNESS_HEADER = 'Tidemark-Freshness'
 
@@ -10,11 +10,15 @@ const FRESHNESS_HEADER = 'Tidemark-Freshness'
  *
  * No cache may store the header. A shared cache would show it to other users. A browser would keep it after a `304`, which
  * cannot remove a header, so a page that polls would say "syncing" forever.
+ *
+ * A stale response for shared caches gets no header instead. The application accepts stale rows in it, and needs its CDN most
+ * during an outage.
  */
 export function addFreshness(response: HeaderWriter, freshness: Freshness): void {
   if (freshness === 'fresh' || !isWorse(freshness, response.get(FRESHNESS_HEADER))) return
-  response.set(FRESHNESS_HEADER, freshness)
+  if (freshness === 'stale' && isForSharedCaches(response)) return
 
+  response.set(FRESHNESS_HEADER, freshness)
   keepFromSharedCaches(response)
   const directives = response.get('Cache-Control') ?? 'private'
   if (!/\bno-store\b/i.test(directives)) response.set('Cache-Control', `${directives}, no-store`)
