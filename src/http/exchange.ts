@@ -23,7 +23,6 @@ import { checkDatabase } from '../core/support/check-database.js'
 import { ConfigurationError } from '../core/support/errors.js'
 import { ANYTHING, FLAG, GUARANTEE, HEADER, LADDER, number, oneOf, TEXT } from '../core/support/kinds.js'
 import { checkOptions, type Kind, type Kinds } from '../core/support/options.js'
-import { EMPTY_HISTORY, sameHistory } from '../core/token/history.js'
 import { type Bursts, burstsOf } from './cookies/bursts.js'
 import { CookieExchange } from './cookies/cookie-exchange.js'
 import { type CookieOptions, cookieParts, type SetCookie, TokenCookies } from './cookies/cookies.js'
@@ -36,13 +35,14 @@ import { findOnce } from './request/visitor-address.js'
 import { afterBody, isStreamed, withMutableHeaders } from './response/fetch-response.js'
 import { addFreshness } from './response/freshness-header.js'
 import { LateWrites } from './response/late-writes.js'
-import { allowForRedirectTokens } from './response/redirect-token.js'
 import { ResponseTokens } from './response/response-tokens.js'
 import { type Carrier, type Received, readTokens } from './response/token-headers.js'
 
 /** A session whose method `run` makes it the current session (`db.currentSession`) while a function runs. */
 export interface HttpSession extends Session {
   run<T>(fn: () => T): T
+  /** @internal */
+  fork?(): HttpSession
 }
 
 /** The part of a database that the HTTP layer needs. */
@@ -280,12 +280,11 @@ class RequestExchange<S extends HttpSession> implements Exchange<S> {
     const facts = new HttpRequestFacts(request, client, mount.credentialsOf(request, client.url), client.response)
     const user = userOf(client.user)
     const address = findOnce(client.address)
-    const session = db.session(received.tokens, { user, address, guarantee, ladder, request: facts })
+    const session = db.session(received.tokens, { user, address, guarantee, ladder, request: facts, issuers: received.lasting })
     this.#facts = facts
     this.session = session
 
     const browser = new CookieExchange({ session, request, received, cookies, bursts, overTls: client.overTls ?? false })
-    allowForRedirectTokens(session)
     browser.allowForExpiredCookies()
     if (received.expiredBefore > 0) session.allowForExpiredTokens(received.expiredBefore)
 
@@ -404,7 +403,7 @@ class RequestExchange<S extends HttpSession> implements Exchange<S> {
  * must be valid. Otherwise anybody could direct reads to the primary by sending garbage.
  */
 function hasUnreadTokens(session: Session, received: Received): boolean {
-  return received.incomplete && !sameHistory(session.history, EMPTY_HISTORY)
+  return received.incomplete && !session.causal.isEmpty
 }
 
 /** Passes cookies to the framework, and drops all other headers. */

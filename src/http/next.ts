@@ -11,6 +11,7 @@ import { describeValue } from '../core/support/describe-value.js'
 import { ConfigurationError } from '../core/support/errors.js'
 import { isTokenless } from '../core/token/history.js'
 import { TokenCookies } from './cookies/cookies.js'
+import { regionCookie } from './cookies/lasting-cookies.js'
 import type { HttpDatabase, HttpSession } from './exchange.js'
 import { showEndOfHandler, type WorkKind, workKindDetector } from './frameworks/next-server.js'
 import { type NodeOptions, nodeExchange } from './frameworks/node-exchange.js'
@@ -99,13 +100,19 @@ function inSession(db: HttpDatabase, options: NodeOptions<IncomingMessage>, work
 
 /** After `redirect()` in an action, Next.js fetches the next page from itself, with the cookies of this request. */
 function keepTokenInRequest(req: IncomingMessage, session: HttpSession, cookies: TokenCookies): void {
-  const { onWrite, needs } = session
+  const { onWrite, needs, codec, region } = session
   let added = ''
   let hasWritten = false
 
   function setCookie(token: string): void {
+    const pairs = [cookies.pair(token)]
+    if (region !== undefined) {
+      const { name, value } = regionCookie(codec, region)
+      pairs.push(cookies.pair(value, name))
+    }
+
     const others = (req.headers.cookie ?? '').replace(added, '')
-    added = `${others === '' ? '' : '; '}${cookies.pair(token)}`
+    added = `${others === '' ? '' : '; '}${pairs.join('; ')}`
     req.headers.cookie = others + added
   }
 

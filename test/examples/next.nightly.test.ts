@@ -55,6 +55,18 @@ export async function GET(request: Request) {
 export { GET as POST, GET as PUT, GET as PATCH, GET as DELETE }
 `
 
+/** An action that only reads, and redirects. */
+const SEARCH_PAGE = `
+import { redirect } from 'next/navigation'
+import { hasNote } from '../../notes'
+
+async function search(form: FormData) {
+  'use server'
+  if (await hasNote(String(form.get('text')))) redirect('/notes?text=' + form.get('text'))
+}
+export default () => <form action={search}><input name="text" aria-label="Note" /><button>Search</button></form>
+`
+
 /** The Pages Router: a route that writes or revalidates, whatever its method, and a static page. */
 const PAGES = {
   'api/legacy.ts': `
@@ -161,7 +173,7 @@ async function visit(page: Page, text: string): Promise<boolean> {
 
 /** Fills the form in, and waits for the headers of the answer. `byScript`: React has taken the form over. */
 async function submit(page: Page, text: string, button: string, byScript = true): Promise<void> {
-  await page.goto('/')
+  await page.goto(button === 'Search' ? '/search' : '/')
   if (byScript) await page.waitForFunction("Object.keys(document.forms[0]).some(key => key.startsWith('__reactProps'))")
   await page.getByLabel('Note').fill(text)
   const answered = page.waitForResponse(response => response.request().method() === 'POST')
@@ -199,6 +211,8 @@ describe.skipIf(chromiumMissing !== undefined)(`Next.js${chromiumMissing === und
     const rules = join(example.directory, 'app', 'rules')
     await cp(new URL('../http/apps/rules-handler.ts', import.meta.url), join(rules, 'handler.ts'))
     await writeFile(join(rules, 'route.ts'), RULES_ROUTE)
+    await mkdir(join(example.directory, 'app', 'search'))
+    await writeFile(join(example.directory, 'app', 'search', 'page.tsx'), SEARCH_PAGE)
     for (const [name, source] of Object.entries(PAGES)) {
       const file = join(example.directory, 'pages', name)
       await mkdir(dirname(file), { recursive: true })
@@ -288,6 +302,24 @@ describe.skipIf(chromiumMissing !== undefined)(`Next.js${chromiumMissing === und
         expect(await get(visitor, `/api/legacy?revalidate=${second}`)).toBe('{}')
         // Once from each process.
         for (let n = 0; n < 2; n++) expect(await get(visitor, `/legacy/${second}`)).toContain('<output>found')
+      } finally {
+        for (const name of REPLICAS) await cluster.resume(name)
+      }
+    })
+
+    test('the redirect of an action passes on what it has read, and is no write', { timeout: SLOW }, async () => {
+      const [searcher, visitor] = [await newPage(), await newPage()]
+      const text = `note-${notes++}`
+      for (const name of REPLICAS) await cluster.pause(name)
+      try {
+        await cluster.query('primary', 'insert into notes values ($1)', [text])
+        await expect.poll(() => visit(visitor, text)).toBe(false)
+
+        await submit(searcher, text, 'Search')
+        expect([await shows(searcher), await visit(searcher, text)]).toEqual([true, true])
+
+        const cookies = await searcher.context().cookies()
+        expect(cookies.flatMap(({ value }) => readToken(value)?.history.writes.entries ?? [])).toEqual([])
       } finally {
         for (const name of REPLICAS) await cluster.resume(name)
       }

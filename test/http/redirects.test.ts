@@ -3,20 +3,26 @@ import { describe, expect, test } from 'vitest'
 import { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
 import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../src/engines/simulated/simulated-database.js'
 import type { SimulatedSession } from '../../src/engines/simulated/simulated-session.js'
-import { tokenExchange } from '../../src/http/exchange.js'
+import { readToken } from '../../src/http/protocol/carrier.js'
 import { notReady, primary, replica } from '../../src/index.js'
+import { twoRegions } from '../engines/simulated-regions.js'
 import { simulatedWorld } from '../engines/simulated-world.js'
-import { Jar, SECRET } from './fixtures.js'
+import { SECRET } from './fixtures.js'
+import { PUBLIC, Visitor, type VisitorOptions } from './visitor.js'
 
 type Work = (session: SimulatedSession) => Promise<unknown>
 
 const findOrder: Work = session => session.read(['order'])
 
-async function newShop(config: Partial<SimulatedDatabaseConfig> = {}, headers = {}) {
+async function newShop(config: Partial<SimulatedDatabaseConfig> = {}, client: VisitorOptions = {}) {
   const { cluster, simulation, during, pass } = simulatedWorld(simulation => new SimulatedCluster(simulation))
-  const own = { from: 'web', clock: simulation.clock('web'), secret: SECRET, logger: { warn() {} } }
-  const db = await during(() => simulatedDatabase(cluster, { ...own, nodes: [{ id: 'a' }, { id: 'b' }], ...config }))
-  const jar = new Jar()
+  const visitor = new Visitor(client)
+  const db = await startProcess('web')
+
+  function startProcess(from: string, wallOffsetMs = 0) {
+    const own = { from, clock: simulation.clock(from, { wallOffsetMs }), secret: SECRET, logger: { warn() {} } }
+    return during(() => simulatedDatabase(cluster, { ...own, nodes: [{ id: 'a' }, { id: 'b' }], ...config }))
+  }
 
   async function placeOrder(value: string) {
     await pass(1_000)
@@ -24,13 +30,8 @@ async function newShop(config: Partial<SimulatedDatabaseConfig> = {}, headers = 
     await during(() => db.write([['order', value]]))
   }
 
-  function open(method: string, options = {}) {
-    const { session, apply } = tokenExchange(db, options)(new Headers({ ...headers, ...jar.headers }), { method })
-    function respond(status: number) {
-      const response = new Headers()
-      apply(response, status)
-      jar.take({ all: () => response.getSetCookie() })
-    }
+  function open(method: string, options = {}, on = db) {
+    const { session, respond } = visitor.open(on, method, options)
     return { session, respond, run: (work: Work) => during(() => work(session)) }
   }
 
@@ -40,15 +41,15 @@ async function newShop(config: Partial<SimulatedDatabaseConfig> = {}, headers = 
     respond(status)
   }
 
-  async function page() {
-    const { session, run, respond } = open('GET')
+  async function page({ on = db, headers = {} } = {}) {
+    const { session, run, respond } = open('GET', {}, on)
     const [row] = await run(findOrder)
-    respond(200)
+    respond(200, headers)
     return { order: row?.value, ...session.lastOutcome }
   }
 
   await placeOrder('placed')
-  return { cluster, db, jar, pass, placeOrder, open, submit, page }
+  return { cluster, db, visitor, startProcess, pass, placeOrder, open, submit, page }
 }
 
 test.each([301, 302, 303, 307, 308])('the page behind a %i sees what the POST has found', async status => {
@@ -93,20 +94,167 @@ test.each<[string, Work, object, object?]>([
   ['a redirect with commit wait', findOrder, {}, { guarantee: 'commit-wait', commitWaitMs: 100 }],
   ['a redirect with latest', findOrder, {}, { guarantee: 'latest' }],
 ])('%s sets no cookie', async (_, work, options, config) => {
-  const { jar, submit } = await newShop(config)
+  const { visitor, submit } = await newShop(config)
   await submit(work, options)
 
-  expect(jar.headers).toEqual({})
+  expect(visitor.jar.headers).toEqual({})
 })
 
-test('the browser returns to the replica once that has the row, although others keep writing', async () => {
-  const { cluster, placeOrder, submit, page } = await newShop()
+describe.each<[string, VisitorOptions]>([
+  ['a browser', {}],
+  ['a client without cookies', { byHeader: true }],
+])('%s', (_, client) => {
+  test.each([0, 3_000, 25_000, -25_000])('sees the row, and returns to the replica, with a clock skew of %i ms', async skewMs => {
+    const { cluster, startProcess, placeOrder, submit, page } = await newShop({}, client)
+    const elsewhere = { on: await startProcess('other', skewMs), headers: PUBLIC }
+    cluster.resumeReplay('b')
+    await placeOrder('changed')
+    await submit()
+    expect(await page(elsewhere)).toMatchObject({ order: 'changed' })
+
+    // A cacheable page brings no new token, and others keep writing.
+    cluster.resumeReplay('b')
+    await placeOrder('paid')
+    expect(await page(elsewhere)).toMatchObject({ node: 'b', order: 'changed' })
+  })
+
+  test('is served in an outage, and loses no write in a failover', async () => {
+    const { cluster, db, pass, submit, page } = await newShop({ lostWrites: 'error' }, client)
+    cluster.cut('a', 'b')
+    await submit(session => db.write([['order', 'lost']]).then(() => findOrder(session)))
+    expect(await page()).toMatchObject({ order: 'lost' })
+
+    cluster.crash('a')
+    await pass(5_000)
+    expect(await page()).toMatchObject({ node: 'b', guarantee: 'eventual' })
+
+    cluster.promote('b')
+    await pass(5_000)
+    expect(await page()).toMatchObject({ order: 'placed', guarantee: 'read-your-writes', possiblyLost: false })
+  })
+
+  test('still sees the row after two tokens were combined', async () => {
+    const { open, pass, submit, page } = await newShop({}, client)
+    const parallel = open('POST')
+    await submit()
+    await pass(10)
+    await parallel.run(findOrder)
+    parallel.respond(303)
+
+    expect([await page(), await page()]).toMatchObject([{ order: 'placed' }, { order: 'placed' }])
+  })
+
+  test('still sees the row after a write in another scope', async () => {
+    const { open, submit } = await newShop({}, client)
+    await submit()
+    await submit(session => session.write([['cart', '1']], { scope: 'cart' }))
+
+    expect(await open('GET').run(session => session.read(['order'], { scope: 'order' }))).toMatchObject([{ value: 'placed' }])
+  })
+})
+
+test('the token of a redirect ends when the replicas have the row, and not by its age', async () => {
+  const { cluster, visitor, pass, submit, page } = await newShop({}, { byHeader: true })
+  const flags = () => visitor.tokens.all().map(token => readToken(token)?.isPrecaution === true)
+  await submit()
+  await pass(120_000)
+  await page()
+  expect(flags()).toEqual([true])
+
+  cluster.resumeReplay('b')
+  await pass(1_000)
+  await page()
+  expect(flags()).toEqual([false])
+})
+
+test('a session passes on the redirect of a service that it has called', async () => {
+  const { db, submit, page } = await newShop()
+  await submit(
+    async session => {
+      const service = new Visitor({ byHeader: true }).open(db, 'POST')
+      await findOrder(service.session)
+      session.merge(service.respond(303).get('Tidemark-Token'))
+    },
+    { status: 200 },
+  )
+
+  expect(await page()).toMatchObject({ order: 'placed' })
+})
+
+test('a burst of redirects is no write either', async () => {
+  const { cluster, open, pass, page } = await newShop({}, { headers: { 'user-agent': 'Mozilla/5.0' } })
+  for (const { run, respond } of Array.from({ length: 6 }, () => open('POST'))) {
+    await run(findOrder)
+    await pass(10)
+    respond(303)
+  }
+  expect(await page({ headers: PUBLIC })).toMatchObject({ order: 'placed' })
+
+  cluster.crash('a')
+  await pass(5_000)
+  expect(await page()).toMatchObject({ node: 'b' })
+})
+
+test('a known user stays new on this device after a redirect', async () => {
+  const { submit, page } = await newShop({}, { user: 'ann' })
+  await submit()
+
+  expect(await page()).toMatchObject({ order: 'placed', reason: 'no-token' })
+})
+
+test.each(['crash', 'freeze'] as const)('a page that knows its floor leaves the primary after a %s', async fault => {
+  const { cluster, submit, page } = await newShop()
   await submit()
   await page()
-  cluster.resumeReplay('b')
-  await placeOrder('paid')
+  cluster[fault]('a')
 
-  expect(await page()).toMatchObject({ node: 'b', order: 'placed' })
+  expect(await page()).toMatchObject({ node: 'b', guarantee: 'eventual' })
+})
+
+describe('with regions,', () => {
+  /** The order is only on the primary in Europe, where the visitor's POST finds it. */
+  async function afterRedirect(client?: VisitorOptions) {
+    const world = await twoRegions()
+    const visitor = new Visitor(client)
+
+    async function visit(region: 'eu' | 'us', { method = 'GET', status = 200, headers = {} } = {}) {
+      const { session, respond } = visitor.open(world[region], method)
+      const order = await world.read(session, 'order')
+      respond(status, headers)
+      return { order, ...session.lastOutcome }
+    }
+
+    await world.pass(1_000)
+    world.stopStandby('eu')
+    await world.write(world.eu.session(), 'order', 'placed')
+    await visit('eu', { method: 'POST', status: 303 })
+    return { ...world, visit }
+  }
+
+  test('a browser that stays in its region needs no other, and has no write to lose', async () => {
+    const { clusters, cutOff, pass, visit } = await afterRedirect()
+    cutOff('us', 'eu')
+    expect(await visit('eu')).toMatchObject({ order: 'placed', guarantee: 'read-your-writes' })
+
+    clusters.eu.crash('eu-1')
+    await pass(5_000)
+    expect(await visit('eu')).toMatchObject({ node: 'eu-2', guarantee: 'eventual' })
+
+    clusters.eu.promote('eu-2')
+    await pass(5_000)
+    expect(await visit('eu')).toMatchObject({ possiblyLost: false })
+  })
+
+  test.each([{}, { byHeader: true }])('a client %j sees the row in another region, and returns to a replica', async client => {
+    const { simulation, clusters, us, pass, visit, write } = await afterRedirect(client)
+    simulation.clock('network').setTimer(() => clusters.eu.heal('eu-1', 'eu-2'), 200)
+    expect(await visit('us', { headers: PUBLIC })).toMatchObject({ order: 'placed' })
+
+    await pass(1_000)
+    clusters.us.pauseReplay('us-2')
+    await write(us.session(), 'other', 'row')
+    expect(await visit('us', { headers: PUBLIC })).toMatchObject({ order: 'placed', node: 'us-2' })
+  })
 })
 
 test('a ladder without the primary does not fail the page', async () => {
@@ -121,7 +269,7 @@ test.each([
   ['a browser', 'freeze', {}],
   ['a bearer client', 'crash', { authorization: 'Bearer ann' }],
 ] as const)('a replica serves %s after a %s of the primary, and reports that', async (_, fault, headers) => {
-  const { cluster, pass, submit, page } = await newShop({}, headers)
+  const { cluster, pass, submit, page } = await newShop({}, { headers })
   await submit()
   cluster[fault]('a')
   await pass(5_000)

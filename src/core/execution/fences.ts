@@ -6,6 +6,7 @@
 import { publish } from '../events/events.js'
 import type { Position } from '../position/position.js'
 import { type Fence, fenceOf, keptOf } from '../routing/fence.js'
+import { endAppliedRedirect } from '../session/redirect-floor.js'
 import type { Session } from '../session/session.js'
 import type { ScopeId } from '../token/scope.js'
 import type { EngineNode, Lease } from './engine.js'
@@ -50,6 +51,8 @@ export class Fences<L extends Lease, N extends EngineNode<L>> {
     if (!session.isStored && session.causal.expired === undefined) return fence
 
     const { cluster } = this.#context
+    endAppliedRedirect(session, cluster)
+
     if (fence instanceof Promise) return fence.then(known => withFloor(known, session, cluster, scopes))
     return withFloor(fence, session, cluster, scopes)
   }

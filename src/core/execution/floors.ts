@@ -1,6 +1,6 @@
 /**
  * Keeps a floor from failing a read, because it is only Tidemark's own precaution. A floor comes from the token store
- * (`session/store-mark.ts`), or stands for expired tokens (`session/expired-writes.ts`).
+ * (`session/store-mark.ts`), or stands for expired tokens (`session/expired-writes.ts`) or a redirect.
  */
 import type { Cluster } from '../cluster/cluster.js'
 import type { Node } from '../node/node.js'
@@ -9,7 +9,6 @@ import type { Position, PositionEntry } from '../position/position.js'
 import { splitTimeline } from '../position/timeline.js'
 import { type Fence, fenceOf, NO_FENCE, opens } from '../routing/fence.js'
 import { isReadable } from '../routing/pick-replica.js'
-import { withoutUncertainty } from '../session/accept-tokens.js'
 import type { Session } from '../session/session.js'
 import { neededBy } from '../token/history.js'
 import type { ScopeId } from '../token/scope.js'
@@ -26,8 +25,7 @@ export function withFloor(fence: Fence, session: Session, cluster: Cluster, scop
   const unproven: Fence = isAfterPause ? { ...fence, floor: 'expired' } : fence
   if (fence.kind === 'possibly-lost') return unproven
 
-  const skipsPrecaution = !cluster.writable && session.isUncertainAsPrecaution
-  const history = causal.inThisRegion(skipsPrecaution ? withoutUncertainty(withoutFloor) : withoutFloor)
+  const history = causal.inThisRegion(withoutFloor)
   const known = fenceOf(history, guarantee, cluster, scopes)
   const isProven = opensOnReplica(known, cluster)
   if (cluster.writable) return isProven ? { ...fence, floor: 'blocks' } : unproven

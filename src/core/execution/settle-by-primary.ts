@@ -28,10 +28,9 @@ export interface SettlingContext {
  * Ends within the monitor's time-out; never rejects.
  */
 export function settleByPrimary(session: Session, context: SettlingContext): Promise<void> | undefined {
-  const { doubts, expired, history } = session.causal
+  const { doubts, expired, needsOnlyFloor } = session.causal
   return pollPrimary(context, position => {
-    // If only the floor was unknown, the answer is no write of the user, and must stay out of the token.
-    if (expired !== undefined && !history.uncertain) expired.queriedPosition = position
+    if (expired !== undefined && needsOnlyFloor) expired.queriedPosition = position
     else session.settle(position, doubts)
   })
 }

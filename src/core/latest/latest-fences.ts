@@ -153,10 +153,11 @@ export class LatestFences<L extends Lease, N extends EngineNode<L>> {
 
   /**
    * Whether the session, if it is uncertain, may have a write that commit wait does not cover. An in-doubt commit may have
-   * finished after its hold, and a write in another region has not waited for the replicas here.
+   * finished after its hold, and a write in another region has not waited for the replicas here. A redirect may have seen a
+   * write that was still held.
    */
   #mustSettle(session: Session): boolean {
-    return session.causal.isInDoubt || this.#context.regions !== undefined
+    return session.causal.isInDoubt || session.causal.redirect !== undefined || this.#context.regions !== undefined
   }
 
   /**

@@ -95,12 +95,17 @@ export class ReadFailures<L extends Lease, N extends EngineNode<L>> {
 
   /** See `Use.leavesPrimary`. A stream could not start again. */
   leavesPrimary(walk: Walk): (() => boolean) | undefined {
-    const { raise, isStream } = walk.request
-    if (raise === undefined || isStream) return undefined
+    const { fence, raise, isStream } = walk.request
+    if (isStream) return undefined
+
+    const { cluster } = this.#parts.context
+    const isForRedirect = (raise?.withoutPrimary ?? fence).floor === 'blocks' && this.#read.session?.causal.redirect !== undefined
+    if (isForRedirect) return () => cluster.nodes.some(node => isReadable(node, walk.excluded))
+    if (raise === undefined) return undefined
 
     const wouldServe = (node: Node) =>
       node.balanced ? isReadable(node, undefined) : isReadable(node, walk.excluded) && opens(raise.withoutPrimary, node)
-    return () => this.#parts.context.cluster.nodes.some(wouldServe)
+    return () => cluster.nodes.some(wouldServe)
   }
 
   /** Call it when `node` has served the read. */

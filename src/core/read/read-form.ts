@@ -39,7 +39,9 @@ export function formOf(fence: Fence, session: Session | undefined, balanced: boo
   const bounds = session?.guarantee === 'monotonic-reads'
   if (balanced && (fence.kind === 'at' || bounds)) return 'checked'
   if (fence.isLatest) return bounds ? 'bounded' : 'plain'
-  if (session !== undefined && isPrimary && (fence.kind === 'primary' || fence.kind === 'possibly-lost')) return 'settling'
+
+  const lacksPosition = fence.kind === 'primary' && !session?.causal.needsOnlyFloor
+  if (session !== undefined && isPrimary && (lacksPosition || fence.kind === 'possibly-lost')) return 'settling'
   return bounds ? 'bounded' : 'plain'
 }
 

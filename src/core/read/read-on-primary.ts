@@ -40,10 +40,10 @@ export interface PrimaryRead {
  * known, if a write may be lost, or for monotonic reads. A request that may write stays on the primary, so it needs no
  * position of an earlier write.
  */
-export function needsPosition({ guarantee }: Session, fence: Fence, needs?: ReadNeeds): boolean {
+export function needsPosition({ guarantee, causal }: Session, fence: Fence, needs?: ReadNeeds): boolean {
   return (
     fence.kind === 'possibly-lost' ||
-    (fence.kind === 'primary' && needs?.reason !== 'may-write') ||
+    (fence.kind === 'primary' && needs?.reason !== 'may-write' && !causal.needsOnlyFloor) ||
     guarantee === 'monotonic-reads'
   )
 }

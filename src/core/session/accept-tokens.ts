@@ -4,14 +4,25 @@ import { MAX_OFFSET } from '../position/position.js'
 import type { ConsistencyToken, TokenCodec, TokenOptions } from '../token/codec.js'
 import { allWrites, EMPTY_HISTORY, type History, includesHistory, joinHistories } from '../token/history.js'
 import { type TokenContent, TokenRejectedError, type TokenRejection } from '../token/layout.js'
+import { joinRedirects, type Redirect, redirectOf } from './redirect-floor.js'
 
 type OnRefused = (token: unknown, reason: TokenRejection) => void
+
+interface AcceptOptions {
+  readonly onRefused?: OnRefused
+  /** The uncertainty of these tokens does not count: see `Session.allowForExpiredTokens`. */
+  readonly covered?: readonly ConsistencyToken[] | undefined
+  /** Whether a redirect with this issue time happened in this region. If not, its token stays uncertain. Default: all did. */
+  readonly isLocal?: ((issuedAt: number) => boolean) | undefined
+}
 
 export interface AcceptedTokens {
   /** The positions of the writes and reads that the accepted tokens carry, combined. */
   readonly history: History
   /** When the token with the furthest position was issued, by its host's clock. */
   readonly issuedAt: number | undefined
+  /** Reads also need the floor of this redirect. */
+  readonly redirect: Redirect | undefined
   readonly accepted: readonly ConsistencyToken[]
   /**
    * Whether at least one accepted token is bound to the session's user. If none is, a known user is new on this device,
@@ -28,34 +39,48 @@ export interface AcceptedTokens {
 /**
  * Accepts or refuses each token, and combines the positions of the accepted ones. A refused token is ignored, and an
  * event reports it. While the session's user is not known, every token with a valid signature is accepted, whichever
- * user it is bound to. The uncertainty of the tokens in `covered` does not count: see `Session.allowForExpiredTokens`.
+ * user it is bound to.
  */
 export function acceptTokens(
   tokens: unknown,
   user: string | undefined,
   codec: TokenCodec,
   db: string,
-  { onRefused, covered }: { readonly onRefused?: OnRefused; readonly covered?: readonly ConsistencyToken[] | undefined } = {},
+  { onRefused, covered, isLocal }: AcceptOptions = {},
 ): AcceptedTokens {
   let history = EMPTY_HISTORY
   let issuedAt: number | undefined
+  let redirect: Redirect | undefined
   let isBound = false
   const accepted: ConsistencyToken[] = []
+
   // A client may send anything, and that must not throw here. So everything that is not a list counts as one token.
   for (const token of Array.isArray(tokens) ? tokens : tokens == null ? [] : [tokens]) {
     const carried = openToken(token, { boundTo: user, forAnybody: user === undefined }, codec, db, onRefused)
     if (carried === undefined) continue
+
+    const hasFloor = carried.isPrecaution === true && (isLocal?.(carried.issuedAt) ?? true)
+    if (hasFloor) redirect = joinRedirects(redirect, redirectOf(token, carried.issuedAt, codec))
+
     if (!includesHistory(history, carried.history)) issuedAt = carried.issuedAt
-    const own = covered?.includes(token) ? withoutUncertainty(carried.history) : carried.history
+    const own = hasFloor || covered?.includes(token) ? withoutUncertainty(carried.history) : carried.history
     history = accepted.length === 0 ? own : joinHistories(history, own)
     accepted.push(token)
     isBound ||= carried.binding !== undefined
   }
-  return { history, issuedAt, accepted, ofUser: isBound && user !== undefined, ofSomebody: isBound && user === undefined }
+
+  return {
+    history,
+    issuedAt,
+    redirect,
+    accepted,
+    ofUser: isBound && user !== undefined,
+    ofSomebody: isBound && user === undefined,
+  }
 }
 
 /** A placeholder stays uncertain, because only an exact position can replace it without hiding a lost write. */
-export function withoutUncertainty(history: History): History {
+function withoutUncertainty(history: History): History {
   const { entries } = allWrites(history).join(history.reads)
   if (entries.some(({ offset }) => offset === MAX_OFFSET)) return history
 

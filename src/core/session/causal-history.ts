@@ -22,6 +22,7 @@ import {
 } from '../token/history.js'
 import type { ScopeId } from '../token/scope.js'
 import type { ExpiredWrites } from './expired-writes.js'
+import type { Redirect } from './redirect-floor.js'
 
 /**
  * A placeholder for writes that the user may have made in other regions, at unknown positions. Tokens carry it until
@@ -54,8 +55,6 @@ export class CausalHistory {
    * the user's earlier writes.
    */
   isInDoubt = false
-  /** Whether all uncertain tokens were those of redirects, and nothing else has made the history uncertain since. */
-  hasOnlyPrecautions = false
   /** The user may have written in another region, at a position that the session does not know. */
   isUnsureOfRemote = false
   /**
@@ -65,8 +64,10 @@ export class CausalHistory {
   lacksAbroad = false
   /** The session's last write went ahead although earlier writes may not have arrived from other regions. */
   lacksEarlier = false
-  /** Set if the client may have had tokens that have expired. Reads must see their writes too. */
+  /** Set if the client was redirected, or may have had tokens that have expired. Reads need its floor too. */
   expired: ExpiredWrites | undefined
+  /** A redirect that the client's next token must pass on. The floor of {@link expired} covers it. */
+  redirect: Redirect | undefined
   /** How many transactions of the session are open on the primary, and may write. */
   openTransactions = 0
   /** A server of this region at the position `here` has the other regions' writes up to their position `remote`. */
@@ -78,6 +79,16 @@ export class CausalHistory {
 
   constructor(clock: Clock) {
     this.#clock = clock
+  }
+
+  /** Whether the client's tokens ask nothing of a read. */
+  get isEmpty(): boolean {
+    return this.redirect === undefined && sameHistory(this.history, EMPTY_HISTORY)
+  }
+
+  /** Whether only the floor can be unknown. The primary's position is then no write of the user, and must stay out of the token. */
+  get needsOnlyFloor(): boolean {
+    return this.expired !== undefined && !this.history.uncertain
   }
 
   /** What a token must say. The commit of an open transaction has no position yet, so it counts as unknown. */
@@ -184,7 +195,6 @@ export class CausalHistory {
     const isNew = timelineCount(joined) > timelineCount(this.history)
     if (history.uncertain || isNew || isHidden(history, joined)) this.#doubts++
     this.isInDoubt ||= isInDoubt
-    if (history.uncertain) this.hasOnlyPrecautions = false
     this.history = joined
     this.#floor = undefined
   }
@@ -224,7 +234,11 @@ export class CausalHistory {
    */
   wrote(position: Position, scopes?: readonly ScopeId[]): void {
     const { zero } = Position
-    if (scopes === undefined || scopes.length === 0) this.join({ writes: position, reads: zero, uncertain: false })
+    // The position includes what a redirect has seen, so it replaces that floor if all reads need it.
+    const isForAllReads = scopes === undefined || scopes.length === 0 || this.redirect !== undefined
+    this.redirect = undefined
+
+    if (isForAllReads) this.join({ writes: position, reads: zero, uncertain: false })
     else this.join({ writes: zero, reads: zero, uncertain: false, marks: new Map(scopes.map(scope => [scope, position])) })
   }
 

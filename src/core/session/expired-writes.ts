@@ -1,6 +1,7 @@
 /**
  * Covers writes whose tokens may have expired in the client. Only a time is known: they were all acknowledged before it.
- * `http/cookies/expired-cookies.ts` finds that time, and has the argument.
+ * `http/cookies/expired-cookies.ts` finds that time, and has the argument. `redirect-floor.ts` does so for the rows that a
+ * redirect has seen.
  *
  * Any position that the primary reported after that time includes these writes. The oldest such position is the session's
  * *floor*. Healthy replicas have long applied it, so it costs no query and no wait.
@@ -17,7 +18,7 @@ import { EMPTY_HISTORY, type History, joinHistories, UNCERTAIN_HISTORY } from '.
 export type PositionAfter = (time: number) => Position | undefined
 
 export class ExpiredWrites {
-  /** Milliseconds since 1970. Never later than the beginning of the session. */
+  /** Milliseconds since 1970. Never in the future. */
   readonly before: number
   /** The primary's answer to a query that the session has sent. */
   queriedPosition: Position | undefined

@@ -42,6 +42,8 @@ export interface SessionOptions {
   readonly quiet?: boolean | undefined
   /** @internal The request that the session serves. */
   readonly request?: RequestFacts | undefined
+  /** @internal Says whether the client is known to have got its token with this issue time from `region`. */
+  readonly issuers?: { wasIssuedIn(region: string, issuedAt: number): boolean } | undefined
 }
 
 export const SESSION_OPTIONS: Kinds<SessionOptions> = {
@@ -63,4 +65,5 @@ export const SESSION_OPTIONS: Kinds<SessionOptions> = {
   writePolicy: WRITE_POLICY,
   quiet: FLAG,
   request: ANYTHING,
+  issuers: ANYTHING,
 }

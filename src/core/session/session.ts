@@ -30,13 +30,14 @@ import {
   withoutPastLateWrites,
 } from '../token/history.js'
 import type { ScopeId } from '../token/scope.js'
-import { type AcceptedTokens, acceptTokens, openToken } from './accept-tokens.js'
+import { type AcceptedTokens, acceptTokens } from './accept-tokens.js'
 import { Bookmark } from './bookmark.js'
 import { CausalHistory, SOMEWHERE } from './causal-history.js'
 import { ExpiredWrites, laterOf } from './expired-writes.js'
 import type { Freshness } from './freshness.js'
 import type { LastWrite } from './last-write.js'
 import { PutOrigins } from './put-origins.js'
+import { inheritedRedirect, joinRedirects, type Redirect } from './redirect-floor.js'
 import { type ReadFacts, type ReadNeeds, readNeeds, type SessionFacts } from './request-needs.js'
 import { ServedReads } from './served-reads.js'
 import { SessionNeeds } from './session-needs.js'
@@ -89,7 +90,7 @@ export class Session {
   readonly #store: SessionStore | undefined
   #user: string | undefined
   #author: Author
-  readonly #client: Pick<SessionOptions, 'address'>
+  readonly #client: Pick<SessionOptions, 'address' | 'issuers'>
   /** The caller while the user is not known. A framework may take long to find the address. */
   #visitor: Caller | undefined
   #brought: Pick<AcceptedTokens, 'accepted' | 'ofSomebody' | 'ofUser'>
@@ -97,6 +98,7 @@ export class Session {
   #coveredTokens: readonly ConsistencyToken[] | undefined
   /** The positions that the session began with. If they have changed since, the client needs a new token. */
   #received: History
+  readonly #receivedRedirect: Redirect | undefined
   /** Whether this session has fetched the primary's position. That position includes all earlier writes of the user. */
   #hasPrimaryPosition = false
   /** The session of which this one is a fork. */
@@ -105,7 +107,7 @@ export class Session {
   #ended = false
   /** The session of the request that has made this session's request, in the same process. */
   #outer: Session | undefined
-  #token: { readonly of: History; readonly text: ConsistencyToken } | undefined
+  #token: { readonly of: History; readonly redirect: Redirect | undefined; readonly text: ConsistencyToken } | undefined
 
   constructor(context: SessionContext, tokens: Tokens, options: SessionOptions, origin?: Session) {
     checkOptions('session()', options, SESSION_OPTIONS)
@@ -121,7 +123,7 @@ export class Session {
     this.ladder = options.ladder
     this.writePolicy = options.writePolicy
     this.quiet = options.quiet ?? false
-    this.#client = origin === undefined ? { address: options.address } : origin.#client
+    this.#client = origin === undefined ? { address: options.address, issuers: options.issuers } : origin.#client
     this.#author = origin?.author ?? authorOf(this.#user)
 
     if (origin === undefined) {
@@ -135,13 +137,16 @@ export class Session {
       this.#forkFrom(origin)
     }
     this.causal.history = this.#received
+    this.#receivedRedirect = this.causal.redirect
   }
 
   #acceptTokens(tokens: Tokens, options: SessionOptions): AcceptedTokens {
     const { codec, ignoredTokens } = this.#context
     const brought = acceptTokens(tokens, this.#user, codec, this.db, {
       onRefused: (token, reason) => ignoredTokens?.note(token, reason, options, this.guarantee),
+      isLocal: this.#isLocalRedirect,
     })
+    this.#addRedirect(brought.redirect)
     this.causal.grewAt = brought.issuedAt
     this.causal.isInDoubt = brought.history.uncertain
 
@@ -150,12 +155,30 @@ export class Session {
     return brought
   }
 
+  /** A floor says nothing about what a redirect has seen in another region. `undefined`: there is no other. */
+  get #isLocalRedirect(): ((issuedAt: number) => boolean) | undefined {
+    const { region } = this
+    return region === undefined ? undefined : issuedAt => this.#client.issuers?.wasIssuedIn(region, issuedAt) === true
+  }
+
+  #addRedirect(redirect: Redirect | undefined): void {
+    if (redirect === undefined) return
+
+    this.causal.redirect = joinRedirects(this.causal.redirect, redirect)
+    this.#addFloorAfter(redirect.before)
+  }
+
+  #addFloorAfter(time: number): void {
+    const { clock, positionAfter } = this.#context
+    this.causal.expired = laterOf(this.causal.expired, new ExpiredWrites(Math.min(time, clock.wallNow()), positionAfter))
+  }
+
   #forkFrom(origin: Session): void {
     this.admitted = true
     this.onWrite = isWrite => origin.onWrite?.(isWrite)
     this.causal.grewAt = origin.causal.grewAt
     this.causal.isInDoubt = origin.causal.isInDoubt
-    this.causal.hasOnlyPrecautions = origin.causal.hasOnlyPrecautions
+    this.causal.redirect = origin.causal.redirect
     this.causal.isUnsureOfRemote = origin.causal.isUnsureOfRemote
     this.causal.expired = origin.causal.expired
     this.#coveredTokens = origin.#coveredTokens
@@ -347,7 +370,8 @@ export class Session {
   /** Returns the history of the tokens that still count. */
   #acceptTokensAgain(): History {
     const isAsBegun = !this.#hasNewHistory
-    const left = acceptTokens(this.accepted, this.#user, this.#context.codec, this.db, { covered: this.#coveredTokens })
+    const options = { covered: this.#coveredTokens, isLocal: this.#isLocalRedirect }
+    const left = acceptTokens(this.accepted, this.#user, this.#context.codec, this.db, options)
     this.#brought = left
 
     this.causal.history = this.#withOtherDevices(isAsBegun ? left.history : this.history, left.ofUser || this.#hasPrimaryPosition)
@@ -367,21 +391,14 @@ export class Session {
     // Otherwise forged cookies could cause position queries.
     if (this.accepted.length === 0) return
 
-    const { clock, positionAfter, hasRegions } = this.#context
+    const { clock, hasRegions } = this.#context
     // An unknown write may be in another region, about which the floor says nothing.
     const covers = covered.length > 0 && this.history.uncertain && !hasRegions && this.#context.hasPrimary?.() === false
-    const time = covers ? clock.wallNow() : Math.min(before, clock.wallNow())
-    this.causal.expired = laterOf(this.causal.expired, new ExpiredWrites(time, positionAfter))
+    this.#addFloorAfter(covers ? clock.wallNow() : before)
     if (!covers) return
 
     this.#coveredTokens = [...(this.#coveredTokens ?? []), ...covered]
     this.causal.isInDoubt = this.#acceptTokensAgain().uncertain
-  }
-
-  /** @internal Whether a read may ignore the session's uncertainty during an outage: see `redirect-token.ts`. */
-  get isUncertainAsPrecaution(): boolean {
-    const lacksOtherDevices = this.#isOnNewDevice && !this.isStored
-    return this.causal.hasOnlyPrecautions && !lacksOtherDevices && !this.#context.hasRegions
   }
 
   /** @internal The name of this process's region. `undefined` unless other regions take writes too. */
@@ -439,7 +456,7 @@ export class Session {
   get changed(): boolean {
     // No other process could read the token, and none needs it. But the token of an in-doubt commit must be replaced.
     const needsNoToken = this.#context.missSecret !== undefined && !this.needs.usesTokens && this.accepted.length === 0
-    return !needsNoToken && this.#hasNewHistory
+    return !needsNoToken && (this.#hasNewHistory || this.causal.redirect !== this.#receivedRedirect)
   }
 
   get #hasNewHistory(): boolean {
@@ -466,19 +483,28 @@ export class Session {
     if (expired === undefined || this.#context.hasRegions || this.#store?.mayHaveLaterPosition) return undefined
 
     const isHarmless = expired.areCoveredBy(forToken) || (expired.floor !== undefined && this.#context.hasPrimary?.() !== false)
-    return isHarmless ? undefined : { token: this.clientToken(forToken), before: expired.before }
+    return isHarmless ? undefined : { token: this.#encode(forToken, inheritedRedirect(this, forToken)), before: expired.before }
   }
 
-  /** The next request gets the store's floor anew. In a token, the floor would count as a write of the user. */
-  get #forClient(): History {
+  /** @internal The next request gets the store's floor anew. In a token, the floor would count as a write of the user. */
+  get forClient(): History {
     const { withoutFloor, openTransactions, forToken } = this.causal
     return withoutFloor !== undefined && openTransactions === 0 ? withoutFloor : forToken
   }
 
-  /** @internal The token for the user's next request, which asks the token store itself. */
-  clientToken(history = this.#forClient): ConsistencyToken {
-    if (this.#token?.of !== history) {
-      this.#token = { of: history, text: this.#context.codec.encode(history, { boundTo: this.user }) }
+  /** @internal The token for the user's next request, which asks the token store itself. Or one with exactly `history`. */
+  clientToken(history?: History): ConsistencyToken {
+    if (history !== undefined) return this.#encode(history, undefined)
+
+    const { forClient } = this
+    return this.#encode(forClient, inheritedRedirect(this, forClient))
+  }
+
+  #encode(history: History, redirect: Redirect | undefined): ConsistencyToken {
+    if (this.#token?.of !== history || this.#token.redirect !== redirect) {
+      const boundTo = this.user
+      const options = redirect === undefined ? { boundTo } : { boundTo, isPrecaution: true, issuedAt: redirect.issuedAt }
+      this.#token = { of: history, redirect, text: this.#context.codec.encode(history, options) }
       publish('tidemark:token', () => ({ db: this.db, issued: 1, accepted: 0, merged: 0 }))
     }
     return this.#token.text
@@ -508,13 +534,17 @@ export class Session {
     this.bookmark.include(bookmark)
     this.causal.joinAsOf(causal.grewAt, history, causal.isInDoubt)
     this.causal.expired = laterOf(this.causal.expired, causal.expired)
+    this.#addRedirect(causal.redirect)
     this.#noteUnsure(history)
   }
 
   #mergeToken(token: ConsistencyToken): void {
-    const opened = openToken(token, { forAnybody: true }, this.#context.codec, this.db)
-    const history = opened?.history ?? UNCERTAIN_HISTORY
-    this.causal.joinAsOf(opened?.issuedAt, history)
+    const { codec, hasRegions } = this.#context
+    const opened = acceptTokens([token], undefined, codec, this.db, { isLocal: () => !hasRegions })
+    const history = opened.accepted.length > 0 ? opened.history : UNCERTAIN_HISTORY
+
+    this.causal.joinAsOf(opened.issuedAt, history)
+    this.#addRedirect(opened.redirect)
     this.#noteUnsure(history)
   }
 

@@ -76,6 +76,8 @@ const MAX_VERIFIED_TOKENS = 10_000
 /** A token with a valid signature. Its content is decoded only when a client brings the token back, since many never return. */
 class VerifiedToken {
   readonly key: Key
+  /** See `TokenCodec.noteSeen`. */
+  firstSeenAt: number | undefined
   readonly #bytes: Uint8Array
   #content: TokenContent | undefined
 
@@ -141,7 +143,8 @@ export class TokenCodec {
       binding: options.boundTo === undefined ? undefined : bind(key, options.boundTo),
     })
     const token = key.signer.signed(bytes)
-    this.#verifiedTokens.set(token, new VerifiedToken(key, bytes))
+    const isKnown = options.issuedAt !== undefined && this.#verifiedTokens.has(token)
+    if (!isKnown) this.#verifiedTokens.set(token, new VerifiedToken(key, bytes))
     return token
   }
 
@@ -159,6 +162,13 @@ export class TokenCodec {
   /** @internal The time by which tokens are issued, in milliseconds since 1970. */
   now(): number {
     return this.#clock.wallNow()
+  }
+
+  /** @internal Returns the time of the first such call for a valid token, or a later one if the cache has dropped the token. */
+  noteSeen(token: ConsistencyToken): number {
+    const verified = this.#verifiedTokens.get(token) ?? this.#verify(token)
+    verified.firstSeenAt ??= this.now()
+    return verified.firstSeenAt
   }
 
   /** @internal The id of the secret that signs new tokens. */

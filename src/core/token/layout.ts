@@ -2,7 +2,7 @@
  * The bytes of a token. This file uses no cryptography and no Node module, so browsers can decode tokens, too.
  *
  *   byte  0      version (1)
- *   byte  1      flags: 1 = uncertain, 2 = bound to a user, 4 = uncertain as a precaution
+ *   byte  1      flags: 1 = uncertain, 2 = bound to a user, 4 = of a redirect
  *   bytes 2-5    key id
  *   bytes 6-11   issue time, milliseconds since 1970, 48 bits
  *   [8 bytes]    binding to a user or tenant, only with flag 2
@@ -107,7 +107,7 @@ export interface TokenContent {
   readonly keyId: Uint8Array
   /** A hash of the user or tenant that the token is bound to. `undefined` when it is bound to nobody. */
   readonly binding: Uint8Array | undefined
-  /** @internal The token makes its reader uncertain, although no write of its session has an unknown position. */
+  /** @internal `history` is uncertain only because of a redirect, so a floor can replace that (`session/redirect-floor.ts`). */
   readonly isPrecaution?: boolean | undefined
 }
 

@@ -23,8 +23,8 @@ export interface CookieContext {
 }
 
 export interface IssueOptions {
-  /** What the token adds: a write, the position of a monotonic read, or nothing that the browser must get now. */
-  readonly kind: 'write' | 'read' | 'optional'
+  /** What the token adds: a write, the position of a monotonic read, a redirect's floor, or nothing that is needed now. */
+  readonly kind: 'write' | 'read' | 'redirect' | 'optional'
   /** For how long the response may write after its headers. `undefined`: it announces no late writes. */
   readonly lateWritesMs: number | undefined
 }
@@ -58,6 +58,8 @@ export class CookieExchange {
     if (!isAdmitted && kind === 'optional') return []
 
     const lasting = this.#keep(this.#lastingCookies(token, lateWritesMs))
+    // The shared token would stand for a write. Without its cookie, the token in `last` gets a floor, as after an eviction.
+    if (!isAdmitted && kind === 'redirect') return lasting
     if (!isAdmitted) return [['Set-Cookie', cookies.add(sharedToken(session), overTls)], ...lasting]
 
     // A token that the browser has is set again, so that it does not expire before the tokens that it replaces.
@@ -80,7 +82,11 @@ export class CookieExchange {
 
   #lastingCookies(token: string, lateWritesMs: number | undefined): readonly Cookie[] {
     const { codec, causal, history, region } = this.#context.session
-    const isPartial = causal.expired?.areCoveredBy(readToken(token)!.history) === false
+    const content = readToken(token)!
+    // An inherited redirect may be older than the expired cookies.
+    const carried = content.isPrecaution ? { ...content.history, uncertain: false } : content.history
+    const isPartial = causal.expired?.areCoveredBy(carried) === false
+
     this.#nonce ??= newNonce()
     const stamp = formatStamp({ beganAt: this.#browser.now, answeredAt: codec.now(), isPartial }, this.#nonce)
 

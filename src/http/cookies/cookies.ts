@@ -159,8 +159,8 @@ export class TokenCookies {
   }
 
   /** A token as a browser sends it, in a `Cookie` header. */
-  pair(token: string): string {
-    return `${this.#prefix}${tokenName(token)}=${token}`
+  pair(token: string, name = tokenName(token)): string {
+    return `${this.#prefix}${name}=${token}`
   }
 
   /** The `Set-Cookie` value that adds a token to the tokens in the browser. */

@@ -149,6 +149,13 @@ export class LastingCookies {
     return Math.max(0, ...others.map(({ value }) => readToken(value)?.issuedAt ?? 0))
   }
 
+  /** Whether only `region` can have set a token with this issue time. One clock stamps a token and its region's cookie. */
+  wasIssuedIn(region: string, issuedAt: number): boolean {
+    const own = regionCookieName(region)
+    const since = this.#regions.filter(({ value }) => (readToken(value)?.issuedAt ?? 0) >= issuedAt)
+    return since.length > 0 && since.every(({ name }) => name === own)
+  }
+
   /** The cookies `last` of the session's database. */
   lastsOf(session: Session): readonly Last[] {
     return this.#groupsOf(session).flatMap(group => (group.last.length === 1 ? group.newest! : group.lasts))

@@ -5,7 +5,7 @@
  */
 
 import type { Session } from '../../core/session/session.js'
-import { EMPTY_HISTORY, sameHistory } from '../../core/token/history.js'
+import { sameHistory } from '../../core/token/history.js'
 import type { TokenContent } from '../../core/token/layout.js'
 import { isIncluded, isOfAnotherUser, readToken, sameAudience } from './carrier.js'
 
@@ -23,7 +23,7 @@ export function combinedToken(session: Session, received: readonly string[]): st
   // A session without a user must not combine a user's tokens. The result would not be bound to the user. So at
   // the user's next request, it would not prove that all of the user's writes are known. These tokens wait for
   // that request.
-  if (received.length < 2 || session.isOfSomebody || sameHistory(session.history, EMPTY_HISTORY)) return undefined
+  if (received.length < 2 || session.isOfSomebody || session.causal.isEmpty) return undefined
   const issued = session.clientToken()
   const wanted = readToken(issued)
   // An uncertain session always issues a new token. A received token may look the same, but stand for another write of

@@ -58,7 +58,7 @@ export class HttpRequestFacts implements RequestFacts {
   }
 
   noteFreshRead(): void {
-    if (!this.mayWrite || this.hasReadAhead) return
+    if (!this.mayWrite) return
     this.hasReadAhead = true
     this.onReadAhead?.()
   }

@@ -5,11 +5,10 @@
  * order on the primary, writes nothing, and redirects to it. A lagging replica then serves a 404.
  *
  * **Why the token has no position for it.** Headers are sent synchronously, so every read of every POST would have to query a
- * position in advance. Instead, the token makes its reader uncertain, and the next read queries the primary's position.
+ * position in advance. Instead, the token has a flag, for which its reader finds a floor (`core/session/redirect-floor.ts`).
  *
- * **Why an ordinary uncertain token will not do.** It stands for a write, so reads fail without a primary. This one is marked as
- * a precaution, which a floor replaces during an outage (`core/session/expired-writes.ts`). Older releases do not know the
- * mark, and take the token for uncertain.
+ * **Why an uncertain token will not do.** It stands for a write, so reads would fail without a primary, and a failover would
+ * report a loss. Only a reader that cannot find the floor takes the flag for that: one in another region, or up to 0.9.0.
  */
 import type { Session } from '../../core/session/session.js'
 import type { ConsistencyToken } from '../../core/token/codec.js'
@@ -28,26 +27,16 @@ export function needsRedirectToken({ needs }: Session, hasWritten: boolean): boo
   return needs.request?.hasReadAhead === true && needs.nextRequestUsesTokens
 }
 
-/** The session's token, which also makes the next read see everything that the primary has by then. */
-export function redirectToken(session: Session): ConsistencyToken {
-  const { causal, codec, user } = session
-  const own = codec.decode(session.clientToken(), ALREADY_CHECKED)
+/** The session's token, which also makes later reads see everything that the primary has now. */
+export function redirectToken({ causal, codec, forClient, user }: Session): ConsistencyToken {
+  const lacksOnlyToken = forClient.uncertain && causal.doubts === 0 && !causal.isInDoubt && causal.openTransactions === 0
+  if (!lacksOnlyToken) return codec.encode(forClient, { boundTo: user, isPrecaution: true })
 
-  // Credentials without a token are a precaution too, and fail no read during an outage.
-  const lacksOnlyToken = user === undefined && causal.doubts === 0 && !causal.isInDoubt && causal.openTransactions === 0
-  return codec.encode(lacksOnlyToken ? { ...own, uncertain: false } : own, { boundTo: user, isPrecaution: true })
+  // A missing token is no in-doubt commit. Without the binding, a known user is still new on this device.
+  return codec.encode({ ...forClient, uncertain: false }, { isPrecaution: true })
 }
 
-/** Keeps the tokens of redirects from failing a read. Call this before the session is used. */
-export function allowForRedirectTokens(session: Session): void {
-  if (!session.history.uncertain) return
-
-  const opened = session.accepted.map(token => ({ token, ...session.codec.open(token, ALREADY_CHECKED) }))
-  const uncertain = opened.filter(({ history }) => history.uncertain)
-  for (const { token, isPrecaution, issuedAt } of uncertain) {
-    if (isPrecaution) session.allowForExpiredTokens(issuedAt, [token])
-  }
-
-  // The outage may be noticed only by this session's position query (`core/execution/floors.ts`).
-  session.causal.hasOnlyPrecautions = uncertain.length > 0 && uncertain.every(({ isPrecaution }) => isPrecaution)
+/** Whether the session began with the token of a redirect. */
+export function hasRedirectToken({ accepted, codec }: Session): boolean {
+  return accepted.some(token => codec.open(token, ALREADY_CHECKED).isPrecaution)
 }

@@ -10,7 +10,7 @@ import type { HeaderReader, HeaderWriter, Line } from '../protocol/headers.js'
 import { combinedToken } from '../protocol/replaced-tokens.js'
 import { isCacheable, isForSharedCaches, keepFromSharedCaches } from './cache-control.js'
 import type { LateWrites } from './late-writes.js'
-import { isRedirect, needsRedirectToken, redirectToken } from './redirect-token.js'
+import { hasRedirectToken, isRedirect, needsRedirectToken, redirectToken } from './redirect-token.js'
 import { type Carrier, carriersOf, linesFor, logoutLines, type Reply } from './token-headers.js'
 
 interface TokenContext extends Reply {
@@ -24,11 +24,12 @@ interface TokenContext extends Reply {
  * Why the client gets a token:
  *
  * - `write`: without it, the client could miss a write.
- * - `loss`: the old token would report a lost write again.
+ * - `redirect`: without it, the client could miss a row that this request has read.
+ * - `loss`: the old token would report a lost write again, or ask all regions about a redirect again.
  * - `read`: monotonic reads have reached a later position.
  * - `optional`: it only saves work in later requests.
  */
-type Purpose = 'write' | 'loss' | 'read' | 'optional'
+type Purpose = 'write' | 'redirect' | 'loss' | 'read' | 'optional'
 
 export class ResponseTokens {
   readonly #context: TokenContext
@@ -61,9 +62,9 @@ export class ResponseTokens {
   #lines(response: HeaderReader, status: number): readonly Line[] {
     const { session, received, late } = this.#context
     const passesOnReads = isRedirect(status) && needsRedirectToken(session, late.hasWritten)
-    if (passesOnReads) return this.#linesOf(this.#tokenOfRedirect(), 'write', status)
-
     const hasChanged = session.changed || this.#hasNewUncertainty
+    if (passesOnReads) return this.#linesOf(this.#tokenOfRedirect(), hasChanged ? 'write' : 'redirect', status)
+
     // Without a secret, each process would answer the tokens of the others with an uncertain one of its own.
     const mayCombine = session.needs.usesTokens ? received.tokens.length > 0 : session.accepted.length > 0
     if (!hasChanged && !mayCombine) return []
@@ -79,6 +80,8 @@ export class ResponseTokens {
   #tokenOfRedirect(): string {
     const { session } = this.#context
     if (this.#redirect?.of !== session.history) this.#redirect = { of: session.history, token: redirectToken(session) }
+
+    session.codec.noteSeen(this.#redirect.token)
     return this.#redirect.token
   }
 
@@ -103,7 +106,9 @@ export class ResponseTokens {
   #purposeOfChange(): Purpose {
     const { session, late } = this.#context
     if (late.mayHaveWritten || (session.history.uncertain && this.#hasNewUncertainty)) return 'write'
-    if (hasDroppedWrites(this.#historyAtStart, session.history)) return 'loss'
+
+    const hasSettledRedirect = this.#historyAtStart.uncertain && !session.history.uncertain && hasRedirectToken(session)
+    if (hasSettledRedirect || hasDroppedWrites(this.#historyAtStart, session.history)) return 'loss'
     return session.guarantee === 'monotonic-reads' ? 'read' : 'optional'
   }
 

@@ -1,0 +1,62 @@
+/**
+ * Turns the token of a redirect (`http/response/redirect-token.ts`) into a floor. The client's reads then need a position that
+ * the primary reported after the redirect. That position stands still, and never counts as a write (`expired-writes.ts`).
+ *
+ * **Why the issue time is not enough.** It is by another host's clock. If ours is ahead, a position that seems later than the
+ * redirect may lack its row. A fixed margin would keep the client on the primary for that long.
+ *
+ * **What is sound.** A token was issued before this process first saw it, whatever the clocks say. That costs each process one
+ * position query. For an older token, its issue time plus {@link MAX_CLOCK_SKEW_MS} is the earlier bound.
+ *
+ * **When it ends.** A token that replaces the redirect's inherits its flag and issue time, until the client's own positions
+ * include the floor, or all replicas have it.
+ *
+ * **Known limit.** Two hosts can issue the same token, if their clocks show the same millisecond. The earlier one's floor counts.
+ */
+import type { Cluster } from '../cluster/cluster.js'
+import type { ConsistencyToken, TokenCodec } from '../token/codec.js'
+import { type History, neededBy } from '../token/history.js'
+import type { Session } from './session.js'
+
+const MAX_CLOCK_SKEW_MS = 60_000
+
+/** Times are milliseconds since 1970. */
+export interface Redirect {
+  /** By the clock of the host that redirected. */
+  readonly issuedAt: number
+  /** The redirect happened before this time, by this host's clock. */
+  readonly before: number
+}
+
+/** `token` must have been verified. */
+export function redirectOf(token: ConsistencyToken, issuedAt: number, codec: TokenCodec): Redirect {
+  return { issuedAt, before: Math.min(codec.noteSeen(token), issuedAt + MAX_CLOCK_SKEW_MS) }
+}
+
+/** A redirect whose floor covers both. */
+export function joinRedirects(a: Redirect | undefined, b: Redirect | undefined): Redirect | undefined {
+  if (a === undefined || b === undefined || a === b) return a ?? b
+  return { issuedAt: Math.max(a.issuedAt, b.issuedAt), before: Math.max(a.before, b.before) }
+}
+
+/** The redirect that a token with this history must pass on. `undefined`: its reader sees as much anyway. */
+export function inheritedRedirect({ causal, guarantee }: Session, history: History): Redirect | undefined {
+  if (causal.redirect === undefined) return undefined
+
+  const isUncertain = history.uncertain || history.lateUntil !== undefined
+  const floor = causal.expired?.floor
+  const hasFloor = floor !== undefined && neededBy(history, guarantee, []).includes(floor)
+  return isUncertain || hasFloor ? undefined : causal.redirect
+}
+
+/** Ends the session's redirect once all replicas have its floor. A recent one stays, since other processes may use other replicas. */
+export function endAppliedRedirect({ causal, codec }: Session, { nodes, primary }: Cluster): void {
+  if (causal.redirect === undefined || codec.now() - causal.redirect.before < MAX_CLOCK_SKEW_MS) return
+
+  const floor = causal.expired?.floor
+  const replicas = nodes.filter(node => node !== primary)
+  if (floor === undefined || replicas.length === 0 || replicas.some(node => node.balanced)) return
+
+  const isApplied = replicas.every(node => floor.entries.every(({ lineage, offset }) => node.hasApplied(lineage, offset)))
+  if (isApplied) causal.redirect = undefined
+}
