@@ -1,6 +1,6 @@
 /** The real express-session beside a paused replica, with a store that reads a login's row before it writes, as Prisma's does. */
 import { createServer } from 'node:http'
-import { callbackify } from 'node:util'
+import { callbackify, promisify } from 'node:util'
 import express from 'express'
 import login from 'express-session'
 import { beforeAll, describe, expect, onTestFinished, test } from 'vitest'
@@ -44,7 +44,16 @@ async function signIn(cluster: Cluster, config: Partial<TidemarkConfig> = {}) {
   const { store, writes } = storeOn(db)
 
   const options = { store, secret: 'a secret', resave: false, saveUninitialized: false, cookie: { maxAge: 3_600_000 } }
-  const routes = express().use(readYourWrites(db), login({ ...options, unset: 'destroy' }), readYourWrites(db), (req, res) => {
+  const routes = express().use(readYourWrites(db), login({ ...options, unset: 'destroy' }), readYourWrites(db))
+  routes.get('/save', async (req, res) => {
+    const readNode = () => db.pool.query(READ, ['']).then(() => db.currentSession?.lastOutcome?.node)
+    const session = db.currentSession
+    req.session.name = 'cy'
+
+    const saving = promisify(done => req.session.save(error => done(error, db.currentSession === session)))()
+    res.json({ during: await readNode(), callsBackInSession: await saving, after: await readNode() })
+  })
+  routes.use((req, res) => {
     if (req.query.name) req.session.name = req.query.name
     if (req.path === '/expire') req.session.cookie.expires = new Date(0)
     if (req.path === '/logout') req.session = null
@@ -97,6 +106,14 @@ export function testLoginRules(cluster: () => Cluster): void {
 
       expect(writes).toMatchObject([{ position: undefined }])
     })
+  })
+
+  test("leaves the page's own reads on the replica until a save has written", async () => {
+    const { visit, writes } = await signIn(cluster())
+
+    expect(await visit('/save')).toEqual({ during: 'replica-1', callsBackInSession: true, after: 'primary' })
+    expect(writes[0]).toMatchObject({ reason: 'may-write' })
+    expect(await visit('/')).toMatchObject({ name: 'cy' })
   })
 
   test('does not bring back an expired login', async () => {

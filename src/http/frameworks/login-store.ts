@@ -34,17 +34,46 @@ export function isExpired({ cookie }: Login): boolean {
   return typeof lifetimeMs === 'number' && lifetimeMs <= ENDING_LIFETIME_MS
 }
 
-/** Runs a call of the store as a write of `session`, which reads from the primary until the store calls back. */
+/**
+ * Runs a call of the store as a write of `session`. Only a fork reads from the primary, because the page may go on without waiting
+ * for the call. The session gets each write at once, since a store may call back before it writes, or after the headers have left.
+ */
 export function writeInSession(session: HttpSession, call: (done: Done) => void, done: Done): void {
+  const fork = session.fork?.() ?? session
+  const passOnChanges = fork === session ? undefined : followFork(session, fork)
+
   let isRunning = true
   const answered: Done = error => {
-    if (isRunning) session.needs.endWriteBack()
+    if (isRunning) fork.needs.endWriteBack()
     isRunning = false
-    done(error)
+
+    passOnChanges?.()
+    session.run(() => done(error))
   }
 
-  session.needs.beginWriteBack()
-  session.run(() => call(answered))
+  fork.needs.beginWriteBack()
+  fork.run(() => call(answered))
+}
+
+/** Gives the fork's changes to `session` after each write, and whenever the returned function is called. */
+function followFork(session: HttpSession, fork: HttpSession): () => void {
+  let passedOn = fork.history
+
+  function passOnChanges(): void {
+    if (fork.history !== passedOn) session.causal.reconcile(fork, passedOn)
+    passedOn = fork.history
+
+    session.served.degradeTo(fork.freshness)
+    session.lastWrite = fork.lastWrite ?? session.lastWrite
+  }
+
+  function afterWrite(isWrite: boolean): void {
+    passOnChanges()
+    session.onWrite?.(isWrite)
+  }
+
+  fork.onWrite = afterWrite
+  return passOnChanges
 }
 
 /** A session for a touch that only extends a login. No read has to see that, so it needs neither a wait nor a position. */
