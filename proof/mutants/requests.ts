@@ -8,8 +8,7 @@ const bound = (name: string) => ['test/http/cookie-bounds.long.test.ts', name] a
 const expired = (name: string) => bound(`an expired cookie ${name}`)
 const login = (name: string) => rule(`a login store that reads before it writes ${name}`)
 const redirect = (name: string) => ['test/http/redirects.test.ts', name] as const
-const firstToNotice = (what: string) =>
-  redirect(`if the page is the first to notice a crash of the primary, it still needs the primary for ${what}`)
+const byHeader = (name: string) => redirect(`a client without cookies ${name}`)
 const ANY_ORDER = bound('no order of requests, responses and expiry loses a write')
 const INNER = rule('an inner request of Fetch has the outer writes, and gives its own back')
 const NO_PRIMARY = rule('without a primary, only a GET that lacks its token reads from a replica')
@@ -51,11 +50,12 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
       'return',
       login('with sessions reads the current row for a touch'),
     ],
+    ['save-reads-replica', 'fork.needs.beginWriteBack()', '', login('with sessions reads the current row for a save')],
     [
-      'save-reads-replica',
-      'session.needs.beginWriteBack()\n  session.run',
-      'session.run',
-      login('with sessions reads the current row for a save'),
+      'save-moves-page',
+      'session.fork?.() ?? session',
+      'session',
+      login("leaves the page's own reads on the replica until a save has written"),
     ],
   ]),
   ...mutantsOf('src/http/frameworks/save-login.ts', [
@@ -71,23 +71,45 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/http/response/redirect-token.ts', [
     [
       'redirect-forgets-read',
-      'isPrecaution: true',
-      'isPrecaution: false',
+      'user, isPrecaution: true',
+      'user, isPrecaution: false',
       redirect('the page behind a 303 sees what the POST has found'),
     ],
     [
       'redirect-drops-doubt',
-      'if (isPrecaution)',
-      'if (true)',
+      'if (!lacksOnlyToken)',
+      'if (false)',
       redirect('without a primary, the token of a redirect still protects an in-doubt commit'),
     ],
-    ['outage-drops-doubt', 'uncertain.every(', 'uncertain.some(', firstToNotice("a parallel request's in-doubt commit")],
   ]),
-  ...mutantsOf('src/core/session/causal-history.ts', [
-    ['doubt-is-precaution', 'this.hasOnlyPrecautions = false', '{}', firstToNotice('its own in-doubt commit')],
+  ...mutantsOf('src/core/session/redirect-floor.ts', [
+    [
+      'redirect-trusts-clock',
+      'issuedAt + MAX_CLOCK_SKEW_MS',
+      'issuedAt',
+      byHeader('sees the row, and returns to the replica, with a clock skew of 3000 ms'),
+    ],
+    ['redirect-not-inherited', 'isUncertain || hasFloor', 'true', byHeader('still sees the row after two tokens were combined')],
+    [
+      'redirect-ends-by-age',
+      'if (isApplied)',
+      'if (true)',
+      redirect('the token of a redirect ends when the replicas have the row, and not by its age'),
+    ],
   ]),
-  ...mutantsOf('src/core/session/session.ts', [
-    ['new-device-is-precaution', ' && !lacksOtherDevices', '', firstToNotice('the other devices of a user who signs in')],
+  ...mutantsOf('src/core/session/accept-tokens.ts', [
+    [
+      'redirect-is-write',
+      'carried.isPrecaution === true',
+      'false',
+      byHeader('is served in an outage, and loses no write in a failover'),
+    ],
+    [
+      'redirect-ignores-region',
+      'isLocal?.(carried.issuedAt) ?? true',
+      'true',
+      redirect('with regions, a browser sees the row in another region, and returns to a replica'),
+    ],
   ]),
   ...mutantsOf('src/core/session/request-needs.ts', [
     [

@@ -100,10 +100,12 @@ test.each<[string, Work, object, object?]>([
   expect(visitor.jar.headers).toEqual({})
 })
 
-describe.each<[string, VisitorOptions]>([
+const CLIENTS: [string, VisitorOptions][] = [
   ['a browser', {}],
   ['a client without cookies', { byHeader: true }],
-])('%s', (_, client) => {
+]
+
+describe.each(CLIENTS)('%s', (_, client) => {
   test.each([0, 3_000, 25_000, -25_000])('sees the row, and returns to the replica, with a clock skew of %i ms', async skewMs => {
     const { cluster, startProcess, placeOrder, submit, page } = await newShop({}, client)
     const elsewhere = { on: await startProcess('other', skewMs), headers: PUBLIC }
@@ -245,7 +247,7 @@ describe('with regions,', () => {
     expect(await visit('eu')).toMatchObject({ possiblyLost: false })
   })
 
-  test.each([{}, { byHeader: true }])('a client %j sees the row in another region, and returns to a replica', async client => {
+  test.each(CLIENTS)('%s sees the row in another region, and returns to a replica', async (_, client) => {
     const { simulation, clusters, us, pass, visit, write } = await afterRedirect(client)
     simulation.clock('network').setTimer(() => clusters.eu.heal('eu-1', 'eu-2'), 200)
     expect(await visit('us', { headers: PUBLIC })).toMatchObject({ order: 'placed' })

@@ -35,7 +35,7 @@ export interface RequestFacts {
   noteFreshRead?(): void
   /** @internal The session has got a position of the primary, which all its later reads need. */
   notePosition?(): void
-  /** @internal Called when {@link hasReadAhead} becomes true. */
+  /** @internal Called after each read that sets {@link hasReadAhead}. */
   onReadAhead?: (() => void) | undefined
 }
 
