@@ -72,10 +72,10 @@ test.each([
     await expect.poll(() => warming.query('TABLE notes').then(() => warming.lastOutcome?.node)).toBe('replica-1')
     const { replica = 0, primary = 0 } = db.stats().reads.byRung
     await pages(readOnly)
-    expect({ primary: 0, ...db.stats().reads.byRung }).toEqual({ replica: replica + 40, primary })
+    expect({ primary: 0, ...db.stats().reads.byRung }).toEqual({ replica: replica + 20, primary })
     await pages(byDefault)
-    const byRung = { replica: replica + 40, primary: primary + 40 }
-    expect(db.stats().reads).toMatchObject({ byRung, onPrimary: { transaction: 40 } })
+    const byRung = { replica: replica + 20, primary: primary + 20 }
+    expect(db.stats().reads).toMatchObject({ byRung, onPrimary: { transaction: 20 } })
   },
   120_000,
 )
