@@ -19,6 +19,7 @@ import { PrimaryAccess } from '../execution/primary-access.js'
 import { checkArrived, PrimaryReplaced } from '../execution/primary-replaced.js'
 import { isForReplicasOnly, ReplicaErrors } from '../execution/replica-errors.js'
 import { Admission } from '../fairness/admission.js'
+import type { Share } from '../fairness/pool-shares.js'
 import { LatestFences } from '../latest/latest-fences.js'
 import type { Node } from '../node/node.js'
 import type { Position } from '../position/position.js'
@@ -216,10 +217,11 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
   async begin<K extends L>(scope: Scope, options: BeginOptions, link: TransactionLink<L, K>): Promise<Transaction<L, K>> {
     const session = typeof scope === 'object' ? scope : undefined
     const onPrimary = (leased: NodeLease<L>) => new Transaction(this, link, keepLease(leased, link, this.inFlight))
-    if (!options.readOnly || scope === 'primary') return onPrimary(await this.acquirePrimary(options.signal, session))
+    if (!options.readOnly || scope === 'primary')
+      return onPrimary(await this.acquirePrimary(options.signal, session, options.share))
 
     const needs = needsOf(scope, options)
-    if (needs.primary === 'only') return onPrimary(await this.#primaryToRead(session!, options.signal))
+    if (needs.primary === 'only') return onPrimary(await this.#primaryToRead(session!, options))
 
     const attempt: ReadAttempt<L, KeptLease<L, K>> = async (lease, node, fence) => {
       // With several servers behind one address, the server's position would have to be checked inside the transaction.
@@ -246,11 +248,11 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
   }
 
   /** A connection for a read-only transaction. The primary needs no fence, but computing it reports a lost write. */
-  #primaryToRead(session: Session, signal: AbortSignal | undefined): Promise<NodeLease<L>> {
+  #primaryToRead(session: Session, { signal, share }: BeginOptions): Promise<NodeLease<L>> {
     const retry = new FailoverRetry(this.failover)
     const attempt = async (): Promise<NodeLease<L>> => {
       await untilAborted(Promise.resolve(this.#fences.onPrimary(session, signal)), signal)
-      const leased = await this.#primary.acquireOrWait({ need: 'read', retry, signal, session })
+      const leased = await this.#primary.acquireOrWait({ need: 'read', retry, signal, session, share })
       return leased === undefined ? attempt() : checkArrived(session, leased)
     }
     return this.#whenReady(session, signal, attempt)
@@ -271,10 +273,10 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
    * Waits for a connection to the primary, for a transaction. Rejects with the driver's error, `NoPrimaryError`,
    * `LostWriteError` or `NotArrivedError`.
    */
-  acquirePrimary(signal?: AbortSignal, session?: Session): Promise<NodeLease<L>> {
+  acquirePrimary(signal?: AbortSignal, session?: Session, share?: Share): Promise<NodeLease<L>> {
     const retry = new FailoverRetry(this.failover)
     const attempt = async (): Promise<NodeLease<L>> => {
-      const leased = await this.#primary.acquireOrWait({ need: 'write', retry, signal, session })
+      const leased = await this.#primary.acquireOrWait({ need: 'write', retry, signal, session, share })
       return leased === undefined ? attempt() : checkArrived(session, leased)
     }
     return this.#whenReady(session, signal, attempt, true)

@@ -4,6 +4,7 @@
  */
 
 import type { Caller } from '../fairness/fair-queue.js'
+import type { Share } from '../fairness/pool-shares.js'
 import type { Node } from '../node/node.js'
 import type { Unsubscribe } from '../node/node-list.js'
 import type { Position } from '../position/position.js'
@@ -29,6 +30,8 @@ export interface PrimaryRequest {
   /** See {@link PrimaryAccess.acquire}. */
   readonly session?: Session | undefined
   readonly caller?: Caller | undefined
+  /** Set for a connection that a client will keep. */
+  readonly share?: Share | undefined
 }
 
 export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
@@ -48,9 +51,9 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
   }
 
   /** Returns a free connection to the primary, if there is one now. */
-  take(): NodeLease<L> | undefined {
+  take(share?: Share): NodeLease<L> | undefined {
     const node = this.#context.cluster.primary
-    const lease = node && this.#context.nodes.get(node)?.take()
+    const lease = node && this.#context.nodes.get(node)?.take(undefined, share)
     if (node === undefined || lease === undefined) return undefined
 
     if (this.#writesHere(lease, node) && this.#announceTimeline(lease) === undefined) return { lease, node }
@@ -63,7 +66,13 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
    * for first. Rejects with the driver's error, or {@link NoPrimaryError}. While all connections are in use, `caller`
    * shares them fairly with others. `spentMs`: the part of the user's connection timeout that the request has used already.
    */
-  async acquire(signal?: AbortSignal, session?: Session, caller = session?.caller, spentMs = 0): Promise<NodeLease<L>> {
+  async acquire(
+    signal?: AbortSignal,
+    session?: Session,
+    caller = session?.caller,
+    spentMs = 0,
+    share?: Share,
+  ): Promise<NodeLease<L>> {
     const { cluster, monitor, lostWriteDetector } = this.#context
     const finding = session === undefined ? undefined : lostWriteDetector.findLaterPrimary(session)
     if (finding !== undefined) await untilAborted(finding, signal)
@@ -71,7 +80,7 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
     let hasReconnected = false
     // Nothing has been sent yet, so a retry repeats no write.
     for (let tries = 0; tries < MAX_TRIES + Number(hasReconnected); tries++) {
-      const free = this.take()
+      const free = this.take(share)
       if (free !== undefined) return free
 
       if (cluster.isRenumbering) {
@@ -88,7 +97,7 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
       }
       if (node === undefined) break
 
-      const lease = await this.#waitForConnection(node, signal, caller, spentMs)
+      const lease = await this.#waitForConnection(node, signal, caller, spentMs, share)
       if (lease === undefined) continue
 
       if (!this.#writesHere(lease, node)) {
@@ -107,13 +116,13 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
   }
 
   /** As {@link acquire}, but waits out a failover. `undefined`: there is a primary again, and the request must start over. */
-  async acquireOrWait({ need, retry, signal, session, caller }: PrimaryRequest): Promise<NodeLease<L> | undefined> {
+  async acquireOrWait({ need, retry, signal, session, caller, share }: PrimaryRequest): Promise<NodeLease<L> | undefined> {
     // If the wait runs out, the statement is sent all the same, and the server decides.
     const isHeld = this.failover.holds(need)
     if (isHeld && (await retry.hold(need, signal))) return undefined
 
     try {
-      const leased = await this.acquire(signal, session, caller, retry.spentMs)
+      const leased = await this.acquire(signal, session, caller, retry.spentMs, share)
       // Late polls hold a request only once. Otherwise it could lose its turn in a full pool again and again.
       if (isHeld || (retry.hasTimeLeft && this.failover.isPollLate)) return leased
 
@@ -166,9 +175,10 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
     signal: AbortSignal | undefined,
     caller: Caller | undefined,
     spentMs: number,
+    share: Share | undefined,
   ): Promise<L | undefined> {
     const leftMs = spentMs > 0 && node.waitLimitMs !== undefined ? Math.max(1, node.waitLimitMs - spentMs) : undefined
-    const acquire = (wait: AbortSignal) => this.#context.nodes.get(node)!.acquired(undefined, wait, caller, leftMs)
+    const acquire = (wait: AbortSignal) => this.#context.nodes.get(node)!.acquired(undefined, wait, caller, leftMs, share)
 
     return this.#inFlight.arrival(node, acquire, signal).catch(error => {
       if (!signal?.aborted) noteError(error, node, true, this.#context)

@@ -219,7 +219,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
 
     this.#order.prefer(to)
     const pool = this.#parts.context.nodes.get(to)!
-    const lease = pool.take()
+    const lease = pool.take(undefined, this.#read.options.share)
     if (lease === undefined) return this.#waitForConnection(attempt, to, pool)
     return this.#keepConnection(attempt, { node: to, lease })
   }
@@ -267,7 +267,7 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     const { walk, stop } = attempt
     const requestedAt = clock.now()
 
-    return pool.acquired(undefined, signal, stop.caller, walk.leftMsOn(node)).catch(error => {
+    return pool.acquired(undefined, signal, stop.caller, walk.leftMsOn(node), this.#read.options.share).catch(error => {
       const isBusy = stop.mayMove && !signal.aborted && engine.rerouteReasonOf(error, true) === 'busy'
       if (isBusy && router.overload.shouldRetry(node, requestedAt, walk.request.ladder))
         return this.#acquire(attempt, node, pool, signal)

@@ -6,6 +6,7 @@
  * wait in a queue, and each connection that becomes free goes to the oldest one.
  */
 
+import { AsyncResource } from 'node:async_hooks'
 import type { EventEmitter } from 'node:events'
 import type { PoolOptions } from 'mysql2'
 import type { ConnectDeadlines } from '../../../core/cluster/connect-deadlines.js'
@@ -52,9 +53,11 @@ type Waiter = (error: unknown, lease: PooledLease | undefined) => void
 export class Connections implements LeaseHome {
   /** Called when the server has too many connections. Requests rarely get that error, because they wait for an open one. */
   onFull: ((error: unknown) => void) | undefined
-  readonly limit: number
+  readonly configuredLimit: number
   readonly positionElsewhere: LeaseHome['positionElsewhere']
-  onGivenBack = () => {}
+  onGivenBack = (_lease: PooledLease) => {}
+  /** How many connections the pool may open beyond its configured limit. */
+  spareCount = () => 0
   readonly #context: ConnectionsContext
   readonly #wires = new Set<Wire>()
   readonly #leases = new Set<PooledLease>()
@@ -70,7 +73,11 @@ export class Connections implements LeaseHome {
   constructor(context: ConnectionsContext) {
     this.#context = context
     this.positionElsewhere = context.positionElsewhere
-    this.limit = Number(context.options.connectionLimit ?? 10) || Number.POSITIVE_INFINITY
+    this.configuredLimit = Number(context.options.connectionLimit ?? 10) || Number.POSITIVE_INFINITY
+  }
+
+  get limit(): number {
+    return this.configuredLimit + this.spareCount()
   }
 
   get totalCount(): number {
@@ -107,15 +114,22 @@ export class Connections implements LeaseHome {
 
   /** Returns an idle connection, if there is one. Closes or resets the unfit ones that it finds first. */
   take(): PooledLease | undefined {
+    const lease = this.#takeIdle()
+    if (lease !== undefined) this.#emitAcquire(lease)
+    return lease
+  }
+
+  readonly #emitAcquire = ({ connection }: PooledLease): void => void this.#context.events?.emit('acquire', connection)
+
+  #takeIdle(): PooledLease | undefined {
     this.#early.noteRequest()
 
     for (let lease = this.#idle.pop(); lease !== undefined; lease = this.#idle.pop()) {
-      if (lease.wire.isBroken || !this.#context.isCurrent(lease.checked)) {
+      if (lease.wire.isBroken || lease.isOutdated || !this.#context.isCurrent(lease.checked)) {
         this.#end(lease)
       } else if (lease.hasState) {
         this.#reset(lease)
       } else {
-        this.#context.events?.emit('acquire', lease.connection)
         return lease
       }
     }
@@ -138,7 +152,10 @@ export class Connections implements LeaseHome {
       timer.cancel()
       this.#waiters.delete(waiter)
     }
+    // A listener may set its caller's tenant, but connections are opened and reset in no caller's context.
+    const caller = new AsyncResource('tidemark:acquire')
     const waiter: Waiter = (error, lease) => {
+      if (lease !== undefined) caller.runInAsyncScope(this.#emitAcquire, undefined, lease)
       // A listener of the `acquire` event may have aborted the request.
       if (!this.#waiters.has(waiter)) return lease?.release()
       withdraw()
@@ -161,13 +178,18 @@ export class Connections implements LeaseHome {
     else if (lease.isClean) this.#makeAvailable(lease)
     else this.#reset(lease)
 
-    this.onGivenBack()
+    this.onGivenBack(lease)
   }
 
   /** Resets each connection before its next lease. */
   resetAll(): void {
     for (const lease of this.#leases) lease.leavesState()
     for (const lease of this.#idle.splice(0)) this.#reset(lease)
+  }
+
+  /** Closes each open connection instead of reusing it. */
+  replaceAll(): void {
+    for (const lease of this.#leases) lease.isOutdated = true
   }
 
   /** Closes the idle connections now, and the others when they are released. */
@@ -286,7 +308,7 @@ export class Connections implements LeaseHome {
     else this.#idle.push(lease)
 
     for (const waiter of this.#waiters) {
-      const free = this.take()
+      const free = this.#takeIdle()
       if (free === undefined) break
       waiter(undefined, free)
     }
@@ -298,7 +320,7 @@ export class Connections implements LeaseHome {
   #endUnused(): void {
     const { clock, options, events } = this.#context
     const { maxIdle = this.limit, idleTimeout = 60_000 } = options
-    if (maxIdle >= this.limit && events !== undefined) return
+    if (maxIdle >= this.configuredLimit && events !== undefined) return
 
     for (let oldest = this.#idle[0]; oldest !== undefined; oldest = this.#idle[0]) {
       const isUnused = this.#idle.length > maxIdle || clock.now() - oldest.freeSince > idleTimeout
