@@ -1,0 +1,26 @@
+/** The part of a database behind `withOptions()`, without servers. */
+import { OperatorLog } from '../../src/core/events/operator-log.js'
+import { Session } from '../../src/core/session/session.js'
+import { VirtualClock } from '../../src/core/support/virtual-clock.js'
+import { TokenCodec } from '../../src/core/token/codec.js'
+import { OptionsCalls } from '../../src/engines/sql/with-options/options-calls.js'
+import type { RoutingOptions } from '../../src/engines/sql/with-options/routing-options.js'
+import { COMMITTED, primary, replica } from '../../src/index.js'
+import { newCluster, SECRET } from '../core/fixtures.js'
+
+export function newOptionsCalls({ ladder = [replica(), primary()], writePolicy = COMMITTED, replacesPrimary = false } = {}) {
+  const lines: string[] = []
+  const log = new OperatorLog(undefined, { warn: line => void lines.push(line) })
+  const context = { cluster: newCluster(), ladder, writePolicy, log }
+  const calls = new OptionsCalls(() => context)
+
+  const clock = new VirtualClock()
+  const session = new Session({ codec: new TokenCodec({ secret: SECRET, clock }), clock }, undefined, {})
+
+  return {
+    log,
+    lines,
+    withOptions: <R>(options: RoutingOptions, work: () => R) => calls.run(options, work, session, { replacesPrimary }),
+    currentCall: () => calls.find(session),
+  }
+}
