@@ -4,7 +4,7 @@
  * A *story* pauses the replica, raises a document's version, and returns the version that somebody then reads. A fresh read is
  * guaranteed, so it is asserted at once. A stale read is only possible, since the primary may always serve, so it is awaited.
  *
- * Remedies that need other packages run elsewhere: Yoga, Apollo and WebSockets in `test/examples/stacks`, schema tools in
+ * Remedies that need other packages run elsewhere: GraphQL servers and WebSockets in `test/examples/stacks`, schema tools in
  * `test/stacks`, and the proxy's `/health` in `test/proxy/command.long.test.ts`.
  */
 import { createServer, type OutgoingHttpHeaders } from 'node:http'
@@ -194,6 +194,9 @@ async function afterAnothersWrite(site: Site, app: Express, method = 'GET', path
 const lookUp = ({ db, pool }: Site, inBackground: boolean) =>
   inBackground ? db!.background.run(() => versionOn(pool)) : versionOn(pool)
 
+const operation = ({ db, pool }: Site, optsIn: boolean) =>
+  optsIn && db ? db.withOptions({ guarantee: 'read-your-writes' }, () => versionOn(pool)) : versionOn(pool)
+
 const graphqlRoute = (site: Site, mode: Mode) =>
   express()
     .use(middleware(site))
@@ -221,7 +224,7 @@ const STORIES: Readonly<Record<string, (site: Site, hasRemedy: boolean, mode: Mo
     return call('GET', '/', 'www.example.com')
   },
 
-  'a GraphQL mutation (the plugin)'(site, hasRemedy, mode) {
+  'a mutation on a route that names its guarantee (setGuarantee)'(site, hasRemedy, mode) {
     const execute = answer(() => {
       if (hasRemedy) site.db?.currentSession?.setGuarantee('latest')
       return versionOn(site.pool)
@@ -229,13 +232,12 @@ const STORIES: Readonly<Record<string, (site: Site, hasRemedy: boolean, mode: Mo
     return afterAnothersWrite(site, graphqlRoute(site, mode).post('/graphql', execute), 'POST', '/graphql')
   },
 
-  "permissions in GraphQL's context, which runs before the plugin (db.background)"(site, hasRemedy, mode) {
+  'a GraphQL mutation beside a query (only the query opts in)'(site, hasRemedy) {
     const execute = answer(async () => {
-      const permissions = await lookUp(site, hasRemedy)
-      site.db?.currentSession?.setGuarantee('latest')
-      return permissions
+      const [, ofMutation] = await Promise.all([operation(site, true), operation(site, !hasRemedy)])
+      return ofMutation
     })
-    return afterAnothersWrite(site, graphqlRoute(site, mode).post('/graphql', execute), 'POST', '/graphql')
+    return afterAnothersWrite(site, express().use(middleware(site)).post('/graphql', execute), 'POST', '/graphql')
   },
 
   'a revoked login (a lookup before the middleware)'(site, hasRemedy) {

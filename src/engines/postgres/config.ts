@@ -77,8 +77,8 @@ export interface TidemarkConfig extends SqlConfig<NodeAddress> {
   /**
    * Lets a plain READ COMMITTED transaction start on a replica, with the guarantee of a single read. It moves to the primary
    * when a statement requires that, which can change `now()`. In a request that may write, such as a POST, this applies only
-   * with commit wait. With sessions, a transaction that writes back what it has read may save stale data, so Tidemark logs
-   * its route. Default false.
+   * with commit wait, or inside `withOptions({ guarantee: 'read-your-writes' })`. With sessions, a transaction that writes back
+   * what it has read may save stale data, so Tidemark logs its route. Default false.
    */
   readonly deferBegin?: boolean
   /**

@@ -4,7 +4,11 @@ import { once } from 'node:events'
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { stripVTControlCharacters } from 'node:util'
-import type { InstalledExample } from '../install-example.js'
+import { type InstalledExample, PROJECT } from '../install-example.js'
+
+/** For a program that does not run on Node 20. `npm run setup:servers` installs it. */
+export const NODE_24 =
+  Number.parseInt(process.versions.node, 10) >= 24 ? process.execPath : join(PROJECT, '.tmp/node-24/bin/node')
 
 /** `sessions` is the example itself. `latest` has none of its glue. `control` lacks one thing that it needs. */
 export type Variant = 'sessions' | 'latest' | 'control'
@@ -47,6 +51,18 @@ export async function build(example: InstalledExample): Promise<void> {
   await example.run('npm', ['run', 'build'], { PRISMA_SCHEMA_ENGINE_BINARY: '/usr/bin/true' })
 }
 
+/** Writes the control of a recipe that has been built. */
+export async function writeControl(
+  example: InstalledExample,
+  recipe: string,
+  [part, by]: readonly [string, string],
+): Promise<void> {
+  const path = join(example.directory, 'dist', 'recipes', recipe)
+  const source = await readFile(`${path}.js`, 'utf8')
+  if (!source.includes(part)) throw new Error(`the control of ${recipe} changes nothing: ${part} is not in the source`)
+  await writeFile(`${path}-control.js`, source.replace(part, by))
+}
+
 export interface Reads {
   readonly all: number
   readonly onReplicas: number
@@ -61,10 +77,17 @@ export class Running {
   #onChange: (() => void)[] = []
   url = ''
 
-  constructor(example: InstalledExample, program: Program | `recipes/${string}`, variant: Variant, env: NodeJS.ProcessEnv) {
+  constructor(
+    example: InstalledExample,
+    program: Program | `recipes/${string}`,
+    variant: Variant,
+    env: NodeJS.ProcessEnv,
+    execPath = process.execPath,
+  ) {
     const file = join(example.directory, 'dist', variant === 'sessions' ? `${program}.js` : `${program}-${variant}.js`)
     const guarantee = variant === 'latest' ? { GUARANTEE: 'latest' } : { TIDEMARK_SECRET: 'a secret of the tests of the stacks' }
     this.#child = fork(file, {
+      execPath,
       execArgv: ['--import', new URL('probe.mjs', import.meta.url).href],
       env: { ...example.env, ...env, ...guarantee, PORT: '0' },
       silent: true,
@@ -103,6 +126,11 @@ export class Running {
   async takeReads(): Promise<Reads> {
     this.#child.send('reads')
     return (await once(this.#child, 'message'))[0]
+  }
+
+  /** Asks the program to shut down. */
+  terminate(): void {
+    this.#child.kill('SIGTERM')
   }
 
   async stop(): Promise<void> {

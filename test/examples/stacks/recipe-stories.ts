@@ -57,13 +57,13 @@ const graphql = (program: string): Story => ({
     return send(cy, find)
   },
   right: { data: { photo: { caption: 'Gulls #old #ada #bob #cy' } } },
-  control: ['[latestInMutations]', '[]'],
+  control: ["=== 'query'", '!== undefined'],
   wrong: { data: { photo: { caption: 'Gulls #old #cy' } } },
 })
 
 const demotedEditor = (program: string): Story => ({
   program,
-  title: 'a demoted editor cannot save, although `context` runs before the plugin',
+  title: 'a demoted editor cannot save, although `context` has no special code',
   async play({ cluster, url, photo, pause }) {
     const editor = await newEditor(cluster, url)
     const send = async (query: string) => (await editor.fetch(`${url}/graphql`, json({ query }))).json()
@@ -72,7 +72,7 @@ const demotedEditor = (program: string): Story => ({
     return send(`mutation { tag(id: ${photo}, tag: "late") { caption } }`)
   },
   right: { data: { tag: null } },
-  control: ['db.background.run(() => isEditor(user))', 'isEditor(user)'],
+  control: ['readYourWrites(db)', "readYourWrites(db, { guarantee: 'read-your-writes' })"],
   wrong: { data: { tag: { caption: 'Gulls #late' } } },
 })
 

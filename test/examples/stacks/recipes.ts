@@ -1,10 +1,8 @@
 /** Runs the programs of docs/production.md on the real libraries, with a paused replica. */
-import { readFile, writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import type { InstalledExample } from '../install-example.js'
-import { Running, type Variant } from './programs.js'
+import { Running, type Variant, writeControl } from './programs.js'
 import { STORIES, type Story } from './recipe-stories.js'
 
 const SCHEMA = `
@@ -32,10 +30,7 @@ export function testRecipes(example: () => InstalledExample): void {
       })
 
       test('control: not without it', async () => {
-        const path = join(example().directory, 'dist', 'recipes', name)
-        const source = await readFile(`${path}.js`, 'utf8')
-        expect(source).toContain(story.control[0])
-        await writeFile(`${path}-control.js`, source.replace(...story.control))
+        await writeControl(example(), name, story.control)
         const program = await start(example(), cluster, name, 'control')
         await expect.poll(() => play(story, program, cluster), { timeout: 90_000 }).toEqual(story.wrong)
       })

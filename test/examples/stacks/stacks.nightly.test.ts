@@ -9,6 +9,7 @@ import { Browser } from '../browser.js'
 import { INSTALL_TIMEOUT_MS, type InstalledExample, installExample } from '../install-example.js'
 import { answerOf, type Connect, overHttp, overSocketIo, overTrpc, overWs } from './clients.js'
 import { testMysqlOrms } from './mysql-orms.js'
+import { testPostgraphile } from './postgraphile.js'
 import { testPrismaOptions } from './prisma-options.js'
 import { build, glueOf, PROGRAMS, type Program, type Reads, Running, type Variant } from './programs.js'
 import { testRecipes } from './recipes.js'
@@ -95,6 +96,7 @@ describe('tidemark/websocket', () => {
 })
 
 testRecipes(() => example)
+testPostgraphile(() => example)
 testMysqlOrms(() => example)
 testPrismaOptions(() => example)
 

@@ -1,31 +1,34 @@
-// Apollo Server. Replicas serve queries, although they come by POST. Mutations read `latest`.
+// Apollo Server. Replicas serve queries, although they come by POST. A request with a mutation reads from the primary.
 import { createServer } from 'node:http'
-import { ApolloServer, type ApolloServerPlugin } from '@apollo/server'
+import { ApolloServer } from '@apollo/server'
 import { expressMiddleware } from '@as-integrations/express5'
 import express from 'express'
+import { getOperationAST, parse } from 'graphql'
 import { readYourWrites } from 'tidemark/express'
 import { db, listen } from '../common.js'
-import { type Context, isEditor, resolvers, typeDefs } from './graphql-schema.js'
+import { type Context, contextOf, resolvers, typeDefs } from './graphql-schema.js'
+
+const apollo = new ApolloServer<Context>({ typeDefs, resolvers, allowBatchedHttpRequests: true })
+await apollo.start()
+const handle = expressMiddleware(apollo, { context: ({ req }) => contextOf(req.get('x-user')) })
+
+/** False for an invalid operation, which Apollo reports, and for a persisted query that comes without its text. */
+function isQuery(operation: { query: string; operationName?: string }): boolean {
+  try {
+    return getOperationAST(parse(operation.query), operation.operationName)?.operation === 'query'
+  } catch {
+    return false
+  }
+}
 
 const app = express()
-app.use('/graphql', readYourWrites(db, { guarantee: 'read-your-writes' }))
+app.use(readYourWrites(db))
 
-const latestInMutations: ApolloServerPlugin = {
-  requestDidStart: async () => ({
-    async didResolveOperation({ operation }) {
-      if (operation?.operation === 'mutation') db.currentSession?.setGuarantee('latest')
-    },
-  }),
-}
-
-/** Runs before the plugin, so it must ask for the primary itself. A header stands in for a login. */
-async function contextOf(user: string | null | undefined): Promise<Context> {
-  const mayEdit = await db.background.run(() => isEditor(user))
-  return { mayEdit }
-}
-
-const apollo = new ApolloServer<Context>({ typeDefs, resolvers, plugins: [latestInMutations], allowBatchedHttpRequests: true })
-await apollo.start()
-app.use('/graphql', express.json(), expressMiddleware(apollo, { context: ({ req }) => contextOf(req.get('x-user')) }))
+// Apollo's plugins cannot wrap the execution, and a batch shares its `context`. So a request opts in as a whole.
+app.use('/graphql', express.json(), (req, res, next) => {
+  const execute = () => handle(req, res, next)
+  const hasOnlyQueries = [req.body].flat().every(isQuery)
+  return hasOnlyQueries ? db.withOptions({ guarantee: 'read-your-writes' }, execute) : execute()
+})
 
 listen(createServer(app))

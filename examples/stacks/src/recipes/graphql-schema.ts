@@ -11,9 +11,10 @@ export interface Context {
   readonly mayEdit: boolean
 }
 
-export async function isEditor(user: string | null | undefined): Promise<boolean> {
+/** The programs take `user` from a header, which stands in for a login. */
+export async function contextOf(user: string | null | undefined): Promise<Context> {
   const { rowCount } = await db.pool.query('select from editors where name = $1', [user])
-  return rowCount === 1
+  return { mayEdit: rowCount === 1 }
 }
 
 export const resolvers = {
