@@ -4,7 +4,7 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vit
 import { openProxy, type ProxyOptions, type RunningProxy } from '../../src/proxy/open-proxy.js'
 import { query } from '../../src/proxy/wire/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { portOf, withPort } from '../support/database.js'
+import { portOf, until, withPort } from '../support/database.js'
 import { tcpProxy } from '../support/tcp-proxy.js'
 import { keepFlushing } from './flushing.js'
 import { RawClient } from './raw-client.js'
@@ -30,6 +30,9 @@ const SCHEMA = `
   CREATE TABLE stamped (at timestamptz);
   CREATE FUNCTION stamp() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.at = now(); RETURN NEW; END';
   CREATE TRIGGER stamp BEFORE INSERT ON stamped FOR EACH ROW EXECUTE FUNCTION stamp();
+  CREATE VIEW own_statements AS SELECT name, generic_plans FROM pg_prepared_statements;
+  CREATE FUNCTION spoil(command text) RETURNS void LANGUAGE plpgsql AS
+    $$ BEGIN EXECUTE format(command, (SELECT name FROM own_statements)); END $$;
   GRANT ALL ON ALL TABLES IN SCHEMA public TO PUBLIC`
 const DOCS = "select string_agg(tenant, ',' order by tenant) from docs"
 const READ = 'select count(*) from three'
@@ -211,6 +214,51 @@ describe("the proxy's own statements", () => {
     }
     await expect.poll(cost).toEqual(['3 from the replica', { calls: 3, scans: false }])
   })
+})
+
+describe('the prepared query for the settings', () => {
+  /** Each transaction must succeed and show its own tenant, wherever it reads. */
+  async function expectTenantsOnReplica(client: RawClient): Promise<void> {
+    const isOnReplica = async (tenant: string) => {
+      for (const text of ['begin read only', `select set_config('app.tenant', '${tenant}', true)`]) await client.value(text)
+      expect(await client.value(DOCS)).toBe(tenant)
+      const server = await client.last()
+      expect(await client.query('commit')).toEqual(['C COMMIT', 'Z I'])
+      return server === 'replica'
+    }
+    for (const tenant of ['a', 'b', 'a']) await until(() => isOnReplica(tenant), 'the replica serves')
+  }
+
+  test.each(['discard all', 'deallocate all', 'set role plain'])('is reused, also after %s', async text => {
+    const client = await connect()
+    await expectTenantsOnReplica(client)
+    await client.value(text)
+    await expectTenantsOnReplica(client)
+
+    expect(await client.value('/* tidemark: primary */ select generic_plans >= 3 from own_statements')).toBe('t')
+  })
+
+  test("is not among the client's prepared statements", async () => {
+    const client = await connect()
+    await expectTenantsOnReplica(client)
+
+    expect(await client.value('select count(*) from pg_prepared_statements')).toBe('0')
+    await expectTenantsOnReplica(client)
+  })
+
+  test.each(['deallocate all', 'deallocate %1$I; prepare %1$I as select 1'])(
+    'fails nothing if a function runs %s',
+    async command => {
+      const client = await connect()
+      await expectTenantsOnReplica(client)
+      const earlierLines = log.length
+
+      await client.value(`select spoil('${command}')`)
+
+      await expectTenantsOnReplica(client)
+      expect(log.slice(earlierLines).join()).not.toContain('settings cannot be read')
+    },
+  )
 })
 
 test('a read that waits for a lock on a replica moves to the primary', async () => {

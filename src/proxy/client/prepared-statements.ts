@@ -16,6 +16,7 @@ import type { ServerConnection } from '../backend/server-connection.js'
 import { type Prepared, WireStep } from '../backend/step.js'
 import * as wire from '../wire/index.js'
 import { FRONT } from '../wire/index.js'
+import { OWN_STATEMENT } from './prepared-query.js'
 import type { Request } from './request-reader.js'
 import { DIALECT, type Values } from './settings.js'
 import { withSettings } from './with-settings.js'
@@ -85,6 +86,8 @@ export class PreparedStatements {
       step.prepared = this.#statementOf(step, sourceIn(request, at), primary)
       step.shape = step.prepared?.shape
     }
+
+    if (request.some(listsPrepared)) primary.unwanted.add(OWN_STATEMENT)
   }
 
   /** The latest change of a name counts: in the same request (`source`), in flight on the primary, or already answered. */
@@ -196,6 +199,8 @@ export class PreparedStatements {
     steps.at(-1)!.isGuard = isUsed && writes !== undefined && prepared?.columns !== undefined
   }
 }
+
+const listsPrepared = ({ shape }: WireStep) => shape?.listsPrepared === true
 
 /** Nearly every request has one name, which needs no `Set`. */
 type Names = string | Set<string> | undefined

@@ -20,6 +20,7 @@ import { COMMIT_WAIT, declaration, GUARANTEE } from '../sql/own-settings.js'
 import type { Shape } from '../sql/shape.js'
 import { Refusal, STATUS } from '../wire/index.js'
 import { EarlierAnswers } from './earlier-answers.js'
+import { queryPrepared } from './prepared-query.js'
 import {
   assignments,
   IDENTITY,
@@ -67,6 +68,8 @@ export class SessionState {
   #codeChanges: number
   /** Whether a pooler stands before the primary. No session there is the client's own, so none is asked or restored. */
   #isPooled = false
+  /** False once the prepared query for the settings has failed: code that has dropped it would probably do so again. */
+  #preparesQuery = true
   #hasWritten = false
   #changesCatalog = false
 
@@ -202,10 +205,12 @@ export class SessionState {
     if (primary.isPooled || database.clock.now() < this.#retryAt) return
     const isLocal = primary.status !== STATUS.idle
     const query = (text: string) => primary.query(isLocal ? `savepoint tidemark;${text};release tidemark` : text)
+    const select = this.#preparesQuery && !isLogin ? (text: string) => queryPrepared(primary, text) : undefined
+
     try {
       const general = [...new Set([...(await serverSettings.names(primary.node)), ...this.#setNames])]
       const more = isLogin ? `${LOGIN_DEFAULTS}, ${declaration(this.#context)}` : undefined
-      const [settings, loginDefaults] = await querySettings(query, general, [...this.#readNames], more)
+      const [settings, loginDefaults] = await querySettings(query, general, [...this.#readNames], { more, select })
       if (isLogin) this.#loginDefaults = loginDefaults
       if (!isLocal) this.earlier.add(settings)
       this.#enter(settings, isLocal)
@@ -216,6 +221,11 @@ export class SessionState {
       }
       // A cancel request or a time-out says nothing about the next try.
       if (error instanceof Refusal && error.code === '57014') return
+      if (select !== undefined) {
+        this.#preparesQuery = false
+        return this.loadSettings(primary)
+      }
+
       this.#retryAt = database.clock.now() + RETRY_MS
       const { message } = error as Error
       database.log.once(

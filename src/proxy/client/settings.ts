@@ -72,18 +72,22 @@ export const LOGIN_DEFAULTS = `case when not exists (select from pg_catalog.pg_e
 
 type RunQuery = (text: string) => Promise<(string | null)[][]>
 
-/**
- * One statement, which scans no view. `more`: other expressions to compute in it; the first one's value is returned.
- * Rejects if the server refuses, or does not answer.
- */
+interface SettingsOptions {
+  /** Other expressions to compute in the statement. The first one's value is returned. */
+  readonly more?: string | undefined
+  /** Runs that statement, which has only a select list. Default: `query`. */
+  readonly select?: RunQuery | undefined
+}
+
+/** One statement, which scans no view. Rejects if the server refuses, or does not answer. */
 export async function querySettings(
   query: RunQuery,
   general: readonly string[],
   others: readonly string[],
-  more?: string,
+  { more, select = query }: SettingsOptions,
 ): Promise<[Settings, string | null | undefined]> {
   const names = [...general, ...others]
-  const [row] = await query(`select ${asHexJson(valuesOf(names), ...SESSION)}${more === undefined ? '' : `, ${more}`}`)
+  const [row] = await select(`select ${asHexJson(valuesOf(names), ...SESSION)}${more === undefined ? '' : `, ${more}`}`)
   const [list, path, isolation, temporarySchema, inSession, inTransaction] = fromHexJson(row![0])
   const hasTemporary = temporarySchema !== 0 && (await query(HAS_TEMPORARY)).length > 0
   const idleTimeouts = { sessionMs: msOf(inSession), transactionMs: msOf(inTransaction) }

@@ -41,6 +41,8 @@ export class Shape {
   endsPrepared = false
   /** Whether it may have PREPARE or EXECUTE. */
   namesPrepared = false
+  /** Whether it may list the session's prepared statements. */
+  listsPrepared = false
   /** The names behind DEALLOCATE, in their order. */
   readonly deallocates: string[] = []
   /** What it does last with `tidemark.token`. */
@@ -172,6 +174,7 @@ function readStatement(shape: Shape, lexemes: readonly Lexeme[], sentence: strin
   shape.discards ||= head === 'discard'
   shape.endsPrepared ||= head === 'discard' || head === 'deallocate'
   shape.namesPrepared ||= /^prepare (?!transaction ')/.test(sentence) || words.includes('execute')
+  shape.listsPrepared ||= words.some(word => word.startsWith('pg_prepared_statement'))
   // Beside rows, the address tells who has served them.
   shape.identifiesServer ||= words.some(
     word => OF_SERVER.test(word) || (word.startsWith('inet_server_') && !words.includes('from')),
