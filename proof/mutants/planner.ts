@@ -9,6 +9,9 @@ const LEAVES_NOTHING = harmless('leaves nothing to the next user on a replica')
 const plan = (test: string) => ['src/engines/postgres/send/plan.test.ts', test] as const
 const WITH_COMMIT = plan('behind a pooler, the position is queried in the request that commits')
 const BALANCED = plan('behind a balanced address, one read-only request checks the server before and after the read')
+const MESSAGES = testIn('protocol/messages.long')('each kind of statement sends what messages.txt says')
+const reset = testIn('protocol/reset-in-request.long')
+const short = (name: string) => testIn('poolers/short-answer.long')(`behind PgBouncer ${name}`)
 const traced = testIn('protocol/tracers.long')
 const pooled = (name: string) => testIn('poolers/pooler-state.long')(`behind PgBouncer ${name}`)
 
@@ -40,19 +43,26 @@ export const PLANNER_MUTANTS: readonly SourceMutant[] = [
     ],
     [
       'trigger-state-stays',
-      '...RESETS.map(cleanUp), ',
-      '',
-      testIn('protocol/reset-in-request.long')("after SET app.tenant = 'ann', the connection is as before"),
+      'PREPARED_FREE_LOCKS : cleanUp(text)',
+      "PREPARED_FREE_LOCKS : cleanUp('SELECT')",
+      reset("after SET app.tenant = 'ann', the connection is as before"),
     ],
     ['remote-apply-stays', "cleanUp('RESET synchronous_commit')", "cleanUp('SELECT')", rules('remote_apply ends with its write')],
     [
       'guard-allows-writes',
-      'inTurn([READ_ONLY, ...around',
+      'inTurn([SET_READ_ONLY, ...around',
       'inTurn([...around',
       harmless('and that writes runs once, as a write: {"on":"primary"}'),
     ],
-    ['guard-commits', 'FREE_LOCKS, BEGIN, ROLLBACK]', 'FREE_LOCKS]', LEAVES_NOTHING],
-    ['guard-keeps-locks', '[STATEMENT, FREE_LOCKS, ', '[STATEMENT, ', LEAVES_NOTHING],
+    ['guard-commits', '[STATEMENT, BEGIN, ROLLBACK]', '[STATEMENT]', LEAVES_NOTHING],
+    ['guard-keeps-locks', ', PREPARED_FREE_LOCKS])', '])', LEAVES_NOTHING],
+    ['unprepared-guard-keeps-locks', '[STATEMENT, FREE_LOCKS, ', '[STATEMENT, ', MESSAGES],
+    [
+      'dropped-unlock-counts',
+      '!isUnlocked(unlock)',
+      'false',
+      reset('a read that runs DEALLOCATE ALL succeeds and leaves no lock'),
+    ],
     [
       'guard-of-several-allows-writes',
       '[BEGIN_READ_ONLY]',
@@ -81,8 +91,8 @@ export const PLANNER_MUTANTS: readonly SourceMutant[] = [
     ['pooled-commit-apart', 'inTurn([STATEMENT, positionQuery])', 'inTurn([STATEMENT], [positionQuery])', WITH_COMMIT],
     [
       'pooled-begin-takes-snapshot',
-      '[BEGIN, position(internalQueries.position), COMMIT, STATEMENT]',
-      '[STATEMENT, position(internalQueries.position)]',
+      '[BEGIN, whichServer, COMMIT, STATEMENT]',
+      '[STATEMENT, whichServer]',
       plan("behind a pooler, the position query takes no snapshot in the application's transaction"),
     ],
     [
@@ -125,6 +135,30 @@ export const PLANNER_MUTANTS: readonly SourceMutant[] = [
       traced("with a wrapper that drops Tidemark's statements a connection that lost its reset is not reused"),
     ],
   ]),
+  ...mutantsOf('src/engines/postgres/send/short-answer.ts', [
+    [
+      'short-answer-trusted',
+      'row.note || rememberedIncarnation(lease, row)',
+      'lease.incarnation',
+      short('writes that a promoted server lacks are reported'),
+    ],
+    [
+      'postmaster-start-trusted',
+      'incarnationOf(pid,',
+      'incarnationOf(identity.pid,',
+      short('a crash that the postmaster survives is noticed'),
+    ],
+  ]),
+  ...mutantsOf('src/engines/postgres/server/reset-statements.ts', [
+    [
+      'replaced-reset-counts',
+      'isListed(PREPARED_UNLOCK) && isListed(PREPARED_LIST)',
+      'true',
+      reset(
+        'a trigger that runs DEALLOCATE tidemark_list; PREPARE tidemark_list AS SELECT WHERE false fails nothing and leaves nothing',
+      ),
+    ],
+  ]),
   ...mutantsOf('src/engines/postgres/send/checked-begin.ts', [
     [
       'begin-runs-before-verdict',
@@ -148,6 +182,6 @@ export const PLANNER_MUTANTS: readonly SourceMutant[] = [
     ],
   ]),
   ...mutantsOf('src/engines/postgres/send/send.ts', [
-    ['failed-guard-not-reset', 'if (isGuarded && reply.error !== undefined)', 'if (false)', LEAVES_NOTHING],
+    ['failed-guard-not-reset', 'if (isGuarded && mayKeepLocks(plan, reply))', 'if (false)', LEAVES_NOTHING],
   ]),
 ]

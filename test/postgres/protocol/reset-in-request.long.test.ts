@@ -12,7 +12,8 @@ beforeAll(async () => {
      CREATE SEQUENCE numbers;
      CREATE TABLE orders (command text);
      CREATE FUNCTION obey() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN EXECUTE NEW.command; RETURN NEW; END';
-     CREATE TRIGGER obey AFTER INSERT ON orders FOR EACH ROW EXECUTE FUNCTION obey()`,
+     CREATE TRIGGER obey AFTER INSERT ON orders FOR EACH ROW EXECUTE FUNCTION obey();
+     CREATE FUNCTION run(command text) RETURNS int LANGUAGE plpgsql AS 'BEGIN EXECUTE command; RETURN 1; END'`,
   )
 })
 afterAll(() => cluster?.close())
@@ -52,6 +53,41 @@ test.each([
   const before = await state()
   for (const _ of [1, 2]) await order(command)
   expect(await state()).toEqual(before)
+})
+
+const LOCK = 'SELECT pg_advisory_lock(1)'
+const replacing = (name: string, by: string) => `DEALLOCATE ${name}; PREPARE ${name} AS ${by}`
+const SPOILS_UNLOCK = ['DEALLOCATE ALL', replacing('tidemark_unlock', 'SELECT 1'), replacing('tidemark_unlock', 'SELECT $1::int')]
+const SPOILS_RESET = [...SPOILS_UNLOCK, 'DEALLOCATE tidemark_list', replacing('tidemark_list', 'SELECT WHERE false')]
+
+test.each(SPOILS_RESET)('a trigger that runs %s fails nothing and leaves nothing', async command => {
+  const { state, order } = await open()
+  const before = await state()
+
+  await order(`${LOCK}; ${command}`)
+  expect(await state()).toEqual(before)
+})
+
+test.each(SPOILS_UNLOCK)('a read that runs %s succeeds and leaves no lock', async command => {
+  const { db } = await open()
+  await cluster.caughtUp()
+  const read = async (text: string) => (await db.session().query(text, [], { on: 'replica' })).rows
+  await read("SELECT run('SELECT')")
+
+  expect(await read(`SELECT run('${LOCK}; ${command}')`)).toEqual([{ run: 1 }])
+  expect(await read("SELECT FROM pg_locks WHERE locktype = 'advisory'")).toEqual([])
+})
+
+test.each(['DISCARD ALL', 'DEALLOCATE ALL', 'SET ROLE other'])('clients that send %s keep their connection', async text => {
+  const { db, state } = await open()
+  const before = await state()
+
+  for (const _ of [1, 2]) {
+    const client = await db.session().pool.connect()
+    for (const each of [text, LOCK]) await client.query(each)
+    client.release()
+    expect(await state()).toEqual(before)
+  }
 })
 
 test('a trigger that fails leaves no lock', async () => {

@@ -79,6 +79,7 @@ export class ConnectionCheck {
         resetPlan: isPooled && pooler?.mode !== 'transaction' ? await planPooledReset(connection) : undefined,
         leftState: 'none' as StateUse,
         hasOldSequences: false,
+        preparesCleanUp: !isPooled,
         openedAt: sentAt,
         cleanAt: sentAt,
       }
@@ -86,6 +87,7 @@ export class ConnectionCheck {
       this.#tags.set(connection, tag)
       if (pooler !== undefined) {
         pooler.noteAnswer(row, identity)
+        pooler.backends.add(identity)
         pooler.isMoved = false
         // `send/plan.ts` says why nothing may be pipelined through a pooler.
         setPipelined(connection, false)

@@ -6,6 +6,7 @@ import { type Connection, setPipelined } from '../driver/driver.js'
 import type { Plan } from '../driver/steps.js'
 import type { InternalQueries } from '../server/internal-queries.js'
 import type { ServerIdentity } from '../server/position-query.js'
+import { isCleanUpIntact } from '../server/reset-statements.js'
 import type { SearchPath, StateUse } from '../statement/index.js'
 import type { Pooler } from './pooler.js'
 import { forgetSequences, noteReset } from './reset-connection.js'
@@ -24,6 +25,8 @@ export interface Lease extends EngineLease {
   readonly internalQueries: InternalQueries
   /** The pooler that the connection leads through, if any. Each statement may then reach another server, see `pooler.ts`. */
   readonly pooler: Pooler | undefined
+  /** @internal See {@link Tag.preparesCleanUp}. Default false. */
+  readonly preparesCleanUp?: boolean
   /** Asks again which server the connection leads to, and for its position. Rejects when there is no answer. */
   renew(): Promise<unknown>
   /**
@@ -65,6 +68,11 @@ export interface Tag {
    * before a statement that may read them.
    */
   hasOldSequences: boolean
+  /**
+   * Whether the queries of the guard and the reset are prepared. Not through a pooler, and not once the application has dropped
+   * or replaced them: it would probably do so again, and each time costs an error in the server's log and a round trip.
+   */
+  preparesCleanUp: boolean
   readonly openedAt: number
   /** When the connection was opened, or when its last reset began. */
   cleanAt: number
@@ -116,6 +124,9 @@ export class PooledLease implements Lease {
   get pooler(): Pooler | undefined {
     return this.tag.pooler
   }
+  get preparesCleanUp(): boolean {
+    return this.tag.preparesCleanUp
+  }
   renew(): Promise<unknown> {
     return this.#home.check(this.connection)
   }
@@ -128,6 +139,8 @@ export class PooledLease implements Lease {
     tag.leftState = state
   }
   wasReset(rows: readonly unknown[]): void {
+    if (this.preparesCleanUp && !isCleanUpIntact(rows)) return
+
     this.isReset = this.connection.getTransactionStatus?.() === 'I' && noteReset(this.connection, rows).length === 0
   }
   lend(pipeline: boolean): void {

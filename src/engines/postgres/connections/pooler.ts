@@ -14,7 +14,7 @@
  * - A write is credited to the server that answers behind its COMMIT.
  *
  * The full internal query takes long. So each session notes the answer in a setting of its own, and later ones only
- * read that note (`internal-queries.ts`).
+ * read that note (`internal-queries.ts`). A known primary is asked even less (`send/short-answer.ts`).
  *
  * A pooler in front of several servers needs `balanced: true`, like any load balancer.
  *
@@ -31,6 +31,7 @@ import type { Clock } from '../../../core/support/clock.js'
 import { RecentMap } from '../../../core/support/recent-map.js'
 import { type Answerer, isSameIncarnation } from '../server/answerer.js'
 import type { PositionRow, ServerIdentity } from '../server/position-query.js'
+import { KnownBackends } from './known-backends.js'
 import type { PoolMode } from './pool-mode.js'
 
 const QUICK_MS = 5
@@ -48,6 +49,8 @@ export class Pooler {
   mode: PoolMode | undefined
   /** The newest answer from the expected server. */
   lastAnswer: { readonly row: PooledRow; readonly identity: ServerIdentity; readonly at: number } | undefined
+  /** @internal */
+  readonly backends: KnownBackends
   /** Whether the last read of each text was quick. */
   readonly #quick = new RecentMap<string, boolean>(MAX_TEXTS)
   readonly #clock: Clock
@@ -56,6 +59,7 @@ export class Pooler {
 
   constructor(clock: Clock) {
     this.#clock = clock
+    this.backends = new KnownBackends(clock)
   }
 
   /** Resolves when {@link mode} is known. Callers share one probe. If that fails, they all reject for some seconds. */

@@ -11,7 +11,7 @@ import type { PooledLease } from './lease.js'
 import { renewClient } from './lent-client.js'
 import type { PoolMode } from './pool-mode.js'
 import { resetPooled } from './pooled-reset.js'
-import { resetConnection } from './reset-connection.js'
+import { resetDirect } from './reset-connection.js'
 import type { SetUps } from './set-up.js'
 
 /** A caller waits at most this long for a reset. It may hang on a lock, which is not the caller's concern (rule 11). */
@@ -101,7 +101,7 @@ export class Resets {
     if (!ownsSession && !parameters?.areChanged) return true
 
     if (ownsSession && !hasTravelled) {
-      if (pooler === undefined) await resetConnection(connection)
+      if (pooler === undefined) await resetDirect(connection, tag)
       else if (!(await resetPooled(connection, tag.resetPlan))) return false
     }
     if (parameters !== undefined) await parameters.restore()

@@ -7,10 +7,11 @@ import type { OwnSql } from '../server/own-sql.js'
  * - `required`: if it fails, the application's statement has failed, too.
  * - `before`, `position`: a position query. Its row is kept.
  * - `clean-up`: for the connection's next user. If it fails, the application's statement stands.
+ * - `unlock`: likewise, but its row is kept apart.
  */
 export type DriverStep =
   | { readonly role: 'statement'; readonly sql?: undefined }
-  | { readonly role: 'required' | 'before' | 'position' | 'clean-up'; readonly sql: OwnSql }
+  | { readonly role: 'required' | 'before' | 'position' | 'clean-up' | 'unlock'; readonly sql: OwnSql }
 
 export interface Plan {
   /** Each request ends with one Sync message. */
@@ -22,6 +23,8 @@ export interface Plan {
   readonly isPipelined: boolean
   /** Must show the expected server before the requests are sent (`send/checked-begin.ts`). Default: none. */
   readonly check?: Plan
+  /** Starts over if the short query does not identify the server (`send/short-answer.ts`). Default: the full query follows alone. */
+  readonly withFullQuery?: Plan
 }
 
 /** The answers to a plan. */
@@ -31,13 +34,14 @@ export class Reply {
   error: Error | undefined
   before: unknown
   position: unknown
+  unlock: unknown
   /** Why `position` is missing. */
   positionError: Error | undefined
   /** The rows of the clean-up. `undefined`: there was none, or it has failed. */
   cleanUp: unknown[] | undefined
 
   take({ role }: DriverStep, row: unknown): void {
-    if (role === 'before' || role === 'position') this[role] = row
+    if (role === 'before' || role === 'position' || role === 'unlock') this[role] = row
     else if (role === 'clean-up') this.cleanUp?.push(row)
   }
 

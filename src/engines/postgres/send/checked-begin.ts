@@ -17,6 +17,7 @@ import type { Plan, Reply } from '../driver/steps.js'
 import { whenSettled } from '../driver/submittable.js'
 import { withSettings } from '../driver/with-settings.js'
 import { ServerReplacedError } from '../server/answerer.js'
+import { sendAndIdentify } from './short-answer.js'
 
 const PREFIX = 'COMMIT; '
 
@@ -28,7 +29,7 @@ export function sendCheckedBegin(lease: Lease, check: Plan, plan: Plan, given: G
     else whenSettled(connection, reply.error, () => done(reply))
   }
 
-  sendPlan(connection, check, given, checked => {
+  sendAndIdentify(lease, check, given, checked => {
     const isExpected = pooler?.noteAnswer(checked.position as PooledRow | undefined, identity)
     if (!isExpected) checked.error ??= checked.positionError ?? new ServerReplacedError()
     if (checked.error !== undefined) return end(checked)

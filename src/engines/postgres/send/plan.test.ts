@@ -58,6 +58,8 @@ function allFacts(): Facts[] {
     statement: kinds.flatMap(kind => shapes.map(shape => ({ ...shape, kind }))),
     internalQueries: [internalQueries],
     isPooled: [false, true],
+    short: [undefined],
+    preparesCleanUp: [false, true],
     isIdle: [false, true, undefined],
     standsAlone: [false, true],
     hasValues: [false, true],

@@ -9,9 +9,9 @@
  * - A pooler gives one request to one session. Pipelined requests are not safe there: PgBouncer before 1.21 takes a
  *   session for idle at the first answer. If our connection breaks then, another client gets the other answers.
  */
-import type { DriverStep, Plan } from '../driver/steps.js'
-import type { InternalQueries, InternalQuery } from '../server/internal-queries.js'
-import { LIST_PREPARED, RESETS, UNLOCK } from '../server/reset-statements.js'
+import type { DriverStep, Plan, Reply } from '../driver/steps.js'
+import type { InternalQueries, InternalQuery, ShortQueries } from '../server/internal-queries.js'
+import { isUnlocked, LIST_PREPARED, PREPARED_LIST, PREPARED_UNLOCK, RESETS, UNLOCK } from '../server/reset-statements.js'
 import type { Statement } from '../statement/index.js'
 
 /**
@@ -30,6 +30,10 @@ export interface Facts {
   readonly statement: Pick<Statement, 'kind' | 'targets' | 'isMulti'>
   readonly internalQueries: InternalQueries
   readonly isPooled: boolean
+  /** For a known primary behind a pooler. Default: none. */
+  readonly short?: ShortQueries | undefined
+  /** Whether the queries of the guard and the reset are prepared. Default false. */
+  readonly preparesCleanUp?: boolean | undefined
   /** Whether no transaction is open. `undefined`: an earlier statement is still on its way, and may begin one. */
   readonly isIdle: boolean | undefined
   /** Whether the statement must be a whole request: several statements in one text, COPY, or rows in pages. */
@@ -56,13 +60,21 @@ const COMMIT = required('COMMIT')
 const ROLLBACK = required('ROLLBACK')
 const BEGIN_READ_ONLY = required('BEGIN READ ONLY')
 const READ_ONLY = required("SELECT pg_catalog.set_config('transaction_read_only', 'on', true)")
+/** Needs no plan. Only for direct connections, because a pooler may take a SET for session state. */
+const SET_READ_ONLY = required('SET transaction_read_only = on')
 const FREE_LOCKS = required(UNLOCK)
+const PREPARED_FREE_LOCKS: DriverStep = { role: 'unlock', sql: PREPARED_UNLOCK }
 const UNDO = required(`ROLLBACK; ${UNLOCK}`)
 const END_REMOTE_APPLY = cleanUp('RESET synchronous_commit')
 const RESET: readonly DriverStep[] = [...RESETS.map(cleanUp), { role: 'clean-up', sql: LIST_PREPARED }]
+const PREPARED_RESET: readonly DriverStep[] = [
+  ...RESETS.map(text => (text === UNLOCK ? PREPARED_FREE_LOCKS : cleanUp(text))),
+  { role: 'clean-up', sql: PREPARED_LIST },
+]
 
 export const ALONE = inTurn([STATEMENT])
 export const RESET_ALONE = inTurn(RESET)
+export const PREPARED_RESET_ALONE = inTurn(PREPARED_RESET)
 
 /** A reset, followed in the same request by statements that restore settings. */
 export function planReset(restoring: readonly string[]): Plan {
@@ -70,6 +82,16 @@ export function planReset(restoring: readonly string[]): Plan {
 }
 
 export function planFor(facts: Facts): Plan {
+  const plan = planWithSettings(facts)
+  const beginsAfterShortQuery = facts.fetches === 'begin' && facts.short !== undefined && !facts.standsAlone
+  if (!beginsAfterShortQuery) return plan
+
+  // The full query must not run in the application's transaction. That has done nothing yet, so it can begin again.
+  const { requests } = planWithSettings({ ...facts, short: undefined })
+  return { ...plan, withFullQuery: inTurn([ROLLBACK, ...requests.flat()]) }
+}
+
+function planWithSettings(facts: Facts): Plan {
   const plan = planStatement(facts)
   return facts.settings === undefined ? plan : { ...plan, ...addSettings(plan, facts.settings.map(required), facts) }
 }
@@ -106,19 +128,22 @@ function planStatement(facts: Facts): Plan {
 }
 
 /** Inside the application's transaction, the position query would take the snapshot before the first statement. */
-function planPooledBegin({ statement, internalQueries, standsAlone, hasValues }: Facts): Plan {
-  if (!standsAlone) return inTurn([BEGIN, position(internalQueries.position), COMMIT, STATEMENT])
+function planPooledBegin({ statement, internalQueries, short, standsAlone, hasValues }: Facts): Plan {
+  const whichServer = position(short?.whichServer ?? internalQueries.position)
+  if (!standsAlone) return inTurn([BEGIN, whichServer, COMMIT, STATEMENT])
 
   // The server refuses several statements with values, so no transaction begins.
   if (statement.isMulti && hasValues) return ALONE
-  return { ...ALONE, check: inTurn([BEGIN, position(internalQueries.position)]) }
+  return { ...ALONE, check: inTurn([BEGIN, whichServer]) }
 }
 
 /** Puts the position queries around a read. Each statement takes its own snapshot, so the read sees what `before` says. */
-function around({ fetches, internalQueries }: Facts, read: readonly DriverStep[]): readonly DriverStep[] {
+function around({ fetches, internalQueries, short }: Facts, read: readonly DriverStep[]): readonly DriverStep[] {
   if (fetches === 'nothing') return read
   if (fetches === 'fence') return [{ role: 'before', sql: internalQueries.check }, ...read, position(internalQueries.check)]
-  return [...read, position(fetches === 'which-server' ? internalQueries.whichServer : internalQueries.position)]
+  // Any server may give a bound, so that one needs the timeline.
+  const queries = fetches === 'bound' ? internalQueries : (short ?? internalQueries)
+  return [...read, position(fetches === 'which-server' ? queries.whichServer : queries.position)]
 }
 
 /**
@@ -131,10 +156,19 @@ function around({ fetches, internalQueries }: Facts, read: readonly DriverStep[]
  * are released, since a rollback would keep them. BEGIN takes the transaction over, and ROLLBACK undoes settings, the role,
  * held cursors and LISTEN. BEGIN comes last, so a read that fails leaves no failed transaction. It may leave locks, so its
  * connection is reset. SQL's PREPARE and `setseed()` are not undone: `statement/effects.ts` looks for those in the code.
+ *
+ * **A prepared unlock comes last,** since the read's code may drop it, and that must not fail the read. Unless its answer shows
+ * that it has run, the connection is reset ({@link mayKeepLocks}).
  */
 function planGuarded(facts: Facts): Plan {
   if (facts.standsAlone) return inTurn([BEGIN_READ_ONLY], ...around(facts, [STATEMENT]).map(step => [step]), [UNDO])
+  if (facts.preparesCleanUp) return inTurn([SET_READ_ONLY, ...around(facts, [STATEMENT, BEGIN, ROLLBACK]), PREPARED_FREE_LOCKS])
   return inTurn([READ_ONLY, ...around(facts, [STATEMENT, FREE_LOCKS, BEGIN, ROLLBACK])])
+}
+
+/** Whether a guarded read may have left advisory locks. */
+export function mayKeepLocks({ requests: [steps = []] }: Plan, { error, unlock }: Reply): boolean {
+  return error !== undefined || (steps.includes(PREPARED_FREE_LOCKS) && !isUnlocked(unlock))
 }
 
 /**
@@ -144,12 +178,13 @@ function planGuarded(facts: Facts): Plan {
  * a single write shares its request: BEGIN takes the write into its transaction, and COMMIT ends that. BEGIN comes second,
  * so that the write runs and fails as it would alone. Our COMMIT must never end a transaction of the application.
  */
-function planWrite({ fetches, statement, internalQueries, isIdle, standsAlone, hasValues, needs }: Facts): Plan {
+function planWrite({ fetches, statement, internalQueries, isIdle, standsAlone, hasValues, needs, preparesCleanUp }: Facts): Plan {
   const capture = fetches === 'commit' ? [position(internalQueries.capture)] : []
   // In a request of its own, since it must also run after an error.
   if (needs === 'remote-apply') return pipelined([STATEMENT], [position(internalQueries.capture)], [END_REMOTE_APPLY])
   const isSingle = statement.targets.length > 0 && !standsAlone
-  const behind = needs === 'reset' && isSingle ? [...capture, ...RESET] : capture
+  const reset = preparesCleanUp ? PREPARED_RESET : RESET
+  const behind = needs === 'reset' && isSingle ? [...capture, ...reset] : capture
   if (behind.length === 0) return ALONE
   const shares = isSingle && hasValues && isIdle === true
   return shares ? pipelined([STATEMENT, BEGIN, COMMIT, ...behind]) : pipelined([STATEMENT], behind)
@@ -159,9 +194,9 @@ function planWrite({ fetches, statement, internalQueries, isIdle, standsAlone, h
  * Behind a pooler, only a query in the request of the COMMIT is certain to reach the server that has committed. Other
  * statements may not run in a transaction (VACUUM) or may end it (CALL). They go alone, and {@link planPositionQuery} follows.
  */
-function planPooledWrite({ fetches, statement: { kind, targets }, internalQueries, isIdle, standsAlone }: Facts): Plan {
+function planPooledWrite({ fetches, statement: { kind, targets }, internalQueries, short, isIdle, standsAlone }: Facts): Plan {
   if (fetches === 'nothing' || standsAlone) return ALONE
-  const positionQuery = position(internalQueries.position)
+  const positionQuery = position((short ?? internalQueries).position)
   if (isIdle === true && (targets.length > 0 || kind === 'read')) return inTurn([BEGIN, STATEMENT, COMMIT, positionQuery])
   return isIdle === false && kind === 'end' ? inTurn([STATEMENT, positionQuery]) : ALONE
 }

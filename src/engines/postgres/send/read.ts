@@ -10,6 +10,7 @@ import type { Statement } from '../statement/index.js'
 import { finish, type Sending } from './interrupt.js'
 import type { Fetches } from './plan.js'
 import { checkedIn, commitIn, sendStatement } from './send.js'
+import { shortQueriesOf } from './short-answer.js'
 
 export interface SendingRead extends Sending {
   /** Returns the statement for the driver. When the read is sent again, its time-out is shorter. */
@@ -33,13 +34,17 @@ const FETCHES: Record<ReadForm, Fetches> = { plain: 'nothing', settling: 'commit
  *
  * Behind a pooler, the short query for the server reads a note that each database session keeps (`pooler.ts`). A new
  * session has no note yet. Then a quick read runs once more, with the longer query that writes the note. Any other read
- * gets the longer query at once, since a second run might take longer than its caller wants to wait.
+ * gets the longer query at once, since a second run might take longer than its caller wants to wait. On a known primary, no
+ * read runs twice (`short-answer.ts`).
  */
 export function sendRead(form: ReadForm, sending: SendingRead, failed: (error: unknown) => unknown) {
   const { lease, values, statement, isGuarded, settings, repeatable } = sending
   const { identity } = lease
   const pooler = sending.fromAnyServer || form === 'checked' ? undefined : lease.pooler
-  const run = form === 'plain' && repeatable !== undefined ? pooler?.begin(repeatable) : undefined
+  const isShort = pooler !== undefined && shortQueriesOf(lease) !== undefined
+  const run = form === 'plain' && repeatable !== undefined && !isShort ? pooler?.begin(repeatable) : undefined
+  const onlyIdentifies = isShort ? form === 'plain' : run?.isQuick
+
   return new Promise<ReadAnswer<pg.QueryResult>>((resolve, reject) => {
     const send = (fetches: Fetches): void =>
       sendStatement(lease, { input: sending.input(), values, statement, fetches, isGuarded, settings }, reply =>
@@ -53,10 +58,11 @@ export function sendRead(form: ReadForm, sending: SendingRead, failed: (error: u
       const isReplaced = error === undefined && pooler?.noteAnswer(row, identity) === false
       finish(sending, isReplaced ? new ServerReplacedError() : error, failure => {
         if (failure !== undefined) return reject(failed(failure))
-        const bound = form === 'plain' ? undefined : fetches === 'commit' ? commitIn(row, lease) : boundIn(row, identity)
+        const isOfPrimary = fetches === 'commit' || isShort
+        const bound = form === 'plain' ? undefined : isOfPrimary ? commitIn(row, lease) : boundIn(row, identity)
         resolve({ result: result!, captured: bound, bound, checked: checkedIn(before) })
       })
     }
-    send(pooler === undefined ? FETCHES[form] : run?.isQuick ? 'which-server' : 'server')
+    send(pooler === undefined ? FETCHES[form] : onlyIdentifies ? 'which-server' : 'server')
   })
 }

@@ -7,16 +7,18 @@ import type { PooledRow } from '../connections/pooler.js'
 import { hasAllAnswers } from '../driver/driver.js'
 import { breaksConnection } from '../driver/driver-errors.js'
 import { queryClassOf } from '../driver/driver-query.js'
-import { type Given, sendPlan } from '../driver/send-plan.js'
+import type { Given } from '../driver/send-plan.js'
 import type { Plan, Reply } from '../driver/steps.js'
 import { ServerReplacedError } from '../server/answerer.js'
 import { noteFlushed } from '../server/flushed-lsn.js'
+import type { InternalQuery } from '../server/internal-queries.js'
 import { endOfLastRecord, parseLsn } from '../server/lsn.js'
 import { type CheckRow, identityOf, observationOf, type PositionRow } from '../server/position-query.js'
 import { boundIn } from '../server/read-bound.js'
 import type { Statement } from '../statement/index.js'
 import { sendCheckedBegin } from './checked-begin.js'
-import { type Facts, ownBeginOf, planFor, planPositionQuery } from './plan.js'
+import { type Facts, mayKeepLocks, ownBeginOf, planFor, planPositionQuery } from './plan.js'
+import { sendAndIdentify, shortQueriesOf } from './short-answer.js'
 
 export interface Sendable extends Given, Pick<Facts, 'fetches'>, Partial<Pick<Facts, 'isGuarded' | 'needs' | 'settings'>> {
   readonly statement: Statement
@@ -33,8 +35,8 @@ export function sendStatement(lease: Lease, sendable: Sendable, done: Done): voi
     return
   }
 
-  sendPlan(lease.connection, plan, sendable, reply => {
-    if (isGuarded && reply.error !== undefined) lease.uses('any')
+  sendAndIdentify(lease, plan, sendable, reply => {
+    if (isGuarded && mayKeepLocks(plan, reply)) lease.uses('any')
     if (fetches !== 'commit') done(reply)
     else if (reply.position === undefined) retryPositionQuery(lease, reply, ownBeginOf(plan), done)
     else if (lease.pooler === undefined) done(reply)
@@ -42,7 +44,8 @@ export function sendStatement(lease: Lease, sendable: Sendable, done: Done): voi
   })
 }
 
-function factsOf({ connection, internalQueries, pooler }: Lease, sendable: Sendable): Facts {
+function factsOf(lease: Lease, sendable: Sendable): Facts {
+  const { connection, internalQueries, pooler, preparesCleanUp } = lease
   const { input, values, statement, fetches, isGuarded = false, needs, settings } = sendable
   const config = typeof input === 'string' ? undefined : (input as pg.QueryConfig & { rows?: number; portal?: string })
   const keepsPortal = config !== undefined && (config.rows !== undefined || config.portal !== undefined)
@@ -57,6 +60,8 @@ function factsOf({ connection, internalQueries, pooler }: Lease, sendable: Senda
     statement,
     internalQueries,
     isPooled,
+    short: shortQueriesOf(lease),
+    preparesCleanUp,
     isIdle: isAnswered ? (connection.getTransactionStatus?.() ?? 'I') === 'I' : undefined,
     standsAlone: statement.isMulti || statement.copyTo || keepsPortal || lacksValues || queryClassOf(connection) === undefined,
     hasValues,
@@ -71,7 +76,7 @@ function factsOf({ connection, internalQueries, pooler }: Lease, sendable: Senda
  * an error. A failed write needs a position, too. Its author may look for the row that made it fail.
  */
 function retryPositionQuery(lease: Lease, reply: Reply, ownBegin: ReturnType<typeof ownBeginOf>, done: Done): void {
-  const { connection, internalQueries } = lease
+  const { connection } = lease
   const cause = reply.positionError ?? reply.error
   if (cause !== undefined && breaksConnection(cause)) {
     done(reply)
@@ -80,18 +85,22 @@ function retryPositionQuery(lease: Lease, reply: Reply, ownBegin: ReturnType<typ
   // After a failure, a transaction that we have begun in front of the statement is still open. Through pgpool-II it is
   // even after a failed COMMIT.
   const rollsBack = ownBegin === 'front' && reply.error !== undefined
-  querySeparately(lease, planPositionQuery(internalQueries.capture, rollsBack), position => {
+  querySeparately(lease, planPositionQuery(captureQueryOf(lease), rollsBack), position => {
     // A cancel request between our BEGIN and COMMIT leaves a failed transaction. The driver has learnt that only now.
     if (ownBegin === 'behind' && connection.getTransactionStatus?.() === 'E') retryPositionQuery(lease, reply, 'front', done)
     else done(Object.assign(reply, { position }))
   })
 }
 
+function captureQueryOf(lease: Lease): InternalQuery {
+  return shortQueriesOf(lease)?.position ?? lease.internalQueries.capture
+}
+
 /** Behind a pooler, a separate request to the primary counts only if the expected server answers it. */
 function querySeparately(lease: Lease, plan: Plan, done: (row: unknown) => void): void {
-  const { connection, identity } = lease
+  const { identity } = lease
   const pooler = lease.writes === undefined ? undefined : lease.pooler
-  sendPlan(connection, plan, undefined, ({ position }) =>
+  sendAndIdentify(lease, plan, undefined, ({ position }) =>
     done(pooler === undefined || pooler.noteAnswer(position as PooledRow | undefined, identity) ? position : undefined),
   )
 }
@@ -117,7 +126,7 @@ function creditPooled(lease: Lease, reply: Reply, done: Done): void {
 /** Asks for the server's position in a round trip of its own. Resolves as {@link positionIn} does, and never rejects. */
 export function queryPosition(lease: Lease): Promise<Position | undefined> {
   const { internalQueries, writes } = lease
-  const plan = planPositionQuery(writes === undefined ? internalQueries.position : internalQueries.capture)
+  const plan = planPositionQuery(writes === undefined ? internalQueries.position : captureQueryOf(lease))
   return new Promise(resolve => querySeparately(lease, plan, row => resolve(positionIn(row, lease))))
 }
 

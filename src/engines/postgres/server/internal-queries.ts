@@ -62,6 +62,27 @@ export interface InternalQueries {
   readonly newestTimeline?: InternalQuery
   /** The queries for a connection whose role may have changed: see {@link forAnyRole}. Absent if these work for every role. */
   readonly anyRole?: InternalQueries
+  /** @internal Only through a pooler. */
+  readonly short?: ShortQueries | undefined
+}
+
+/** For a known primary behind a pooler (`send/short-answer.ts`). They need no privileges, and do not fail on a standby. */
+export interface ShortQueries {
+  /** Returns no row on a standby. */
+  readonly position: InternalQuery
+  readonly whichServer: InternalQuery
+  /** Whether other connections may rely on the incarnation that the full query finds: see {@link forAnyRole}. */
+  readonly mayRemember: boolean
+}
+
+export interface ShortRow {
+  readonly pid: number
+  /** The incarnation that the session has noted. Empty after a reset. */
+  readonly note: string | null
+  /** The postmaster's start, in seconds since 1970. */
+  readonly started: string
+  readonly applied?: string
+  readonly flushed?: string
 }
 
 /** SQL expressions for facts that not every role may see. */
@@ -137,6 +158,14 @@ const NOTE = 'tidemark.incarnation'
 const NOTED = `CASE WHEN pg_catalog.current_setting('${NOTE}', true) OPERATOR(pg_catalog.<>) ''
          THEN pg_catalog.current_setting('${NOTE}', true) END`
 
+const BACKEND = `pg_catalog.pg_backend_pid() AS pid, pg_catalog.current_setting('${NOTE}', true) AS note,
+       extract(epoch FROM pg_catalog.pg_postmaster_start_time()) AS started`
+
+const SHORT_QUERIES = {
+  position: { text: `${CAPTURE.text}, ${BACKEND} WHERE NOT pg_catalog.pg_is_in_recovery()`, types: OWN_TYPES },
+  whichServer: { text: `SELECT ${BACKEND}`, types: OWN_TYPES },
+}
+
 /** Inside a transaction that the application has left open, `SET LOCAL` would outlast the check. */
 const CAN_LEAVE_ROLE = `(current_user OPERATOR(pg_catalog.<>) session_user
          AND pg_catalog.statement_timestamp() OPERATOR(pg_catalog.=) pg_catalog.transaction_timestamp())`
@@ -178,6 +207,7 @@ function internalQueriesOf(
 FROM ${POSITION}`),
     position,
     capture: isPooled ? position : CAPTURE,
+    short: isPooled ? { ...SHORT_QUERIES, mayRemember: leavesNote } : undefined,
     latest: frequent('tidemark_latest', `${where}, ${snapshot}`, [...WHERE_COLUMNS, { name: 'snapshot' }]),
     whichServer: internalQuery(
       `SELECT pg_catalog.pg_is_in_recovery() AS recovering, NULL AS applied, NULL AS timeline, ${pid}, ${NOTED} AS incarnation`,

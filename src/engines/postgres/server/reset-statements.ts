@@ -29,3 +29,27 @@ export const LIST_PREPARED: OwnSql = {
   text: 'SELECT name, from_sql FROM pg_catalog.pg_prepared_statements',
   columns: [{ name: 'name' }, { name: 'from_sql', dataTypeID: BOOL }],
 }
+
+const UNLOCK_NAME = 'tidemark_unlock'
+
+/**
+ * The application shares the names of prepared statements with us. Its code can drop one, which makes our next use fail, or
+ * prepare something else under that name, which does not. So both statements show in their answers that they are still ours.
+ */
+export const PREPARED_UNLOCK: OwnSql = {
+  name: UNLOCK_NAME,
+  text: `${UNLOCK}, '${UNLOCK_NAME}' AS name`,
+  columns: [{ name: 'pg_advisory_unlock_all' }, { name: 'name' }],
+}
+export const PREPARED_LIST: OwnSql = { ...LIST_PREPARED, name: 'tidemark_list' }
+
+/** Whether this row is the answer of {@link PREPARED_UNLOCK}. */
+export function isUnlocked(row: unknown): boolean {
+  return (row as { readonly name?: unknown } | undefined)?.name === UNLOCK_NAME
+}
+
+/** Whether the rows of {@link PREPARED_LIST} show both statements as the protocol has prepared them. */
+export function isCleanUpIntact(rows: readonly unknown[]): boolean {
+  const isListed = ({ name }: OwnSql) => (rows as readonly PreparedRow[]).some(row => row.name === name && row.from_sql === false)
+  return isListed(PREPARED_UNLOCK) && isListed(PREPARED_LIST)
+}
