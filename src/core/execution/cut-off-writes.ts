@@ -13,8 +13,10 @@
  * **Known limit.** Once the WAL has grown past an LSN, nothing shows that other records have taken its place.
  */
 
+import type { Cluster } from '../cluster/cluster.js'
 import { MAX_OFFSET, Position } from '../position/position.js'
 import { cutOffFrom } from '../position/timeline.js'
+import type { Fence } from '../routing/fence.js'
 import type { Session } from '../session/session.js'
 import { allWrites } from '../token/history.js'
 import { pollPrimary, type SettlingContext } from './settle-by-primary.js'
@@ -42,6 +44,19 @@ export function findCutOffWrites(session: Session, context: SettlingContext): Pr
       return old.without(Position.at(lineage, offset)).join(Position.at(cutOffFrom(lineage), offset))
     })
   })
+}
+
+/**
+ * Whether the primary's WAL has shrunk to below the fence during a read, as when a pooler holds the read back during a restore.
+ * `earlierEnd`: where the WAL was known to end when the fence was computed.
+ */
+export function isCutOffMeanwhile(fence: Fence, earlierEnd: bigint | undefined, { log, lineage, numbering }: Cluster): boolean {
+  const end = log.newest
+  const hasShrunk = end !== undefined && earlierEnd !== undefined && end < earlierEnd
+  if (!hasShrunk || lineage === undefined || numbering !== undefined) return false
+
+  if (fence.kind === 'at') return fence.lineage === lineage && isBeyond(fence.offset, end)
+  return fence.kind === 'primary' && isBeyond(fence.position?.offsetIn(lineage) ?? 0n, end)
 }
 
 /** The bound of a monotonic read on a standby may lie one byte past the last record. */

@@ -8,12 +8,14 @@
  * | A replica sent another error                 | is retried on the primary, if that is up  | once (`replica-errors.ts`)   |
  * | The primary failed, and the fence is raised  | restarts its ladder with its own fence    | once per raise               |
  * | The primary that it waited for was replaced  | restarts its ladder with a new fence      | once per failover            |
+ * | The primary's WAL now ends before the fence  | restarts its ladder with a new fence      | once per restore             |
  * | Only a floor or a raise needs a dead primary | starts over without it                    | once per outage              |
  * | Not served, and the primary has gone         | waits for the next one, and starts over   | for `failoverWaitMs`         |
  * | Anything else                                | ends with the error                       |                              |
  *
  * A read that *starts over* gets a new `Reading`. Only its deadline and its lost executions carry over.
  */
+import { isCutOffMeanwhile } from '../execution/cut-off-writes.js'
 import type { EngineNode, Lease } from '../execution/engine.js'
 import type { FailoverRetry } from '../execution/failover-retry.js'
 import type { Use } from '../execution/in-flight.js'
@@ -39,6 +41,8 @@ export class ReadFailures<L extends Lease, N extends EngineNode<L>> {
   #primaryRetry: PrimaryRetry | undefined
   /** The read's connection to the primary has broken, or could not be opened. */
   #doubtsPrimary = false
+  /** Where the primary's WAL was known to end when the fence was computed. */
+  #walEnd: bigint | undefined
 
   constructor(parts: ReadingParts<L, N>, read: WantedRead) {
     this.#parts = parts
@@ -49,6 +53,7 @@ export class ReadFailures<L extends Lease, N extends EngineNode<L>> {
   prepare(walk: Walk): void {
     walk.slotWaitMs = this.#read.retry?.spentMs ?? 0
     walk.lost = this.#read.lost
+    this.#walEnd = this.#parts.context.cluster.log.newest
     this.#skipFailedSetups(walk)
   }
 
@@ -87,7 +92,7 @@ export class ReadFailures<L extends Lease, N extends EngineNode<L>> {
     const { raise } = walk.request
 
     const hasFailedOver = walk.awaitedTimeline !== undefined && walk.awaitedTimeline !== cluster.lineage
-    if (hasFailedOver) return () => this.#recomputeFence()
+    if (hasFailedOver || isCutOffMeanwhile(walk.request.fence, this.#walEnd, cluster)) return () => this.#recomputeFence()
 
     const mayLackPrimary = raise !== undefined && (this.#doubtsPrimary || !cluster.writable)
     return mayLackPrimary ? () => this.#lowerFence(walk, raise.withoutPrimary) : undefined
@@ -164,6 +169,7 @@ export class ReadFailures<L extends Lease, N extends EngineNode<L>> {
   /** Before the new primary serves, this checks which of the session's writes it has. */
   async #recomputeFence(): Promise<FenceChange> {
     const fence = await untilAborted(Promise.resolve(fenceFor(this.#read, this.#parts)), this.#read.options.signal)
+    this.#walEnd = this.#parts.context.cluster.log.newest
     return { fence, cached: undefined }
   }
 

@@ -9,6 +9,7 @@ import { publish } from '../events/events.js'
 import type { FallbackReason, Outcome } from '../events/outcome.js'
 import type { PrimaryReason } from '../events/primary-reason.js'
 import type { PrimaryStatements } from '../events/primary-statements.js'
+import { isCutOffMeanwhile } from '../execution/cut-off-writes.js'
 import { needsOf } from '../execution/execution-context.js'
 import type { Node } from '../node/node.js'
 import type { Position } from '../position/position.js'
@@ -24,6 +25,8 @@ export interface PrimaryRead {
   readonly session: Session | undefined
   readonly node: Node
   readonly fence: Fence
+  /** Where the primary's WAL was known to end when the fence was computed. */
+  readonly walEnd?: bigint | undefined
   /** How often the session had lost track of a write's position when the read was sent. */
   readonly doubts: number
   /** Why the replica that was tried first did not serve. */
@@ -54,7 +57,8 @@ export function needsPosition({ guarantee, causal }: Session, fence: Fence, need
  */
 export function noteRead(read: PrimaryRead, position: Position | undefined, cluster: Cluster): Outcome {
   const { session, needs, node, fence, doubts } = read
-  const possiblyLost = fence.kind === 'possibly-lost' || isLeftMeanwhile(fence, cluster, node)
+  const possiblyLost =
+    fence.kind === 'possibly-lost' || isLeftMeanwhile(fence, cluster, node) || isCutOffMeanwhile(fence, read.walEnd, cluster)
 
   const settlesSession = position !== undefined && (possiblyLost || fence.kind === 'primary')
   if (settlesSession) session?.settle(position, doubts, fence.kind === 'possibly-lost' ? fence.position : undefined)

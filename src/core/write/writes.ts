@@ -132,6 +132,8 @@ interface WriteRequest<R, L extends Lease> {
   /** Set only for a read. */
   readonly needs: ReadNeeds | undefined
   readonly fence: Fence
+  /** See `PrimaryRead.walEnd`. */
+  readonly walEnd: bigint | undefined
   readonly policy: WritePolicy | undefined
   /** Whether commit wait holds this statement, provided that the database has commit wait. */
   readonly wantsCommitWait: boolean
@@ -262,7 +264,8 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     const ownPolicy = consequences.isHeld ? (options.writePolicy ?? session?.writePolicy) : COMMITTED
     const policy = consequences.getsPolicy ? policyOf(ownPolicy, this.#context) : undefined
     const wantsCommitWait = waitsWith(ownPolicy)
-    return { options, session, isRead, consequences, needs, fence, policy, wantsCommitWait }
+    const walEnd = this.#context.cluster.log.newest
+    return { options, session, isRead, consequences, needs, fence, walEnd, policy, wantsCommitWait }
   }
 
   /** Returns a free connection, unless the request must wait out a failover. */
@@ -370,7 +373,7 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
 
   /** Reports an error of the node, or counts a read that it has served. */
   #noteOutcome<R>(request: WriteRequest<R, L>, { node, doubts }: Attempt<L>, { captured, error }: Sent<R>): void {
-    const { options, session, fence, needs } = request
+    const { options, session, fence, walEnd, needs } = request
 
     if (error !== undefined) {
       noteError(error, node, false, this.#context)
@@ -380,7 +383,7 @@ export class Writes<L extends Lease, N extends EngineNode<L>> {
     this.#primary.failover.noteAnswer()
     if (needs !== undefined) {
       const { fallback, reason, reroutes } = options
-      const read = { session, node, fence, doubts, fallback, reason, reroutes, needs }
+      const read = { session, node, fence, walEnd, doubts, fallback, reason, reroutes, needs }
       const outcome = noteRead(read, captured, this.#context.cluster)
       options.onServed?.(outcome)
     }

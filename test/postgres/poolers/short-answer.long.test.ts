@@ -19,6 +19,7 @@ const FIND = 'SELECT id FROM notes WHERE id = ANY ($1)'
 
 type Run = (session: PostgresSession, text: string, values?: unknown[]) => Promise<{ rows: { id: string }[] }>
 const alone: Run = (session, text, values) => session.query(text, values)
+const onPrimary: Run = (session, text, values) => session.query(text, values, { on: 'primary' })
 const inTransaction: Run = (session, text, values) => session.transaction(client => client.query(text, values))
 
 let cluster: Cluster
@@ -67,7 +68,9 @@ class Author {
   }
 
   async read(): Promise<void> {
-    const { rows } = await this.#session.query<{ id: string }>(FIND, [this.#saved])
+    // A read inside a transaction on the primary does not check for a restore.
+    const run = this.#run === inTransaction ? alone : this.#run
+    const { rows } = await run(this.#session, FIND, [this.#saved])
     if (this.#session.lastOutcome!.possiblyLost) this.reports++
     else if (rows.length < this.#saved.length) this.silentMisses++
     this.#saved = rows.map(({ id }) => id)
@@ -89,7 +92,7 @@ async function replaceUnderTraffic(replace: () => Promise<string>): Promise<Auth
   const poolers = await Promise.all(Object.values(POOLERS).map(startPooler))
   const authorsWho = (run: Run) => Promise.all(poolers.map(async ({ url }) => new Author(await open(url), run)))
   const writers = [...(await authorsWho(alone)), ...(await authorsWho(inTransaction))]
-  const authors = [...writers, ...(await authorsWho(alone))]
+  const authors = [...writers, ...(await authorsWho(alone)), ...(await authorsWho(onPrimary))]
   await Promise.all(authors.map(author => author.write()))
   const incarnation = authors[0]!.incarnation
 
@@ -101,7 +104,7 @@ async function replaceUnderTraffic(replace: () => Promise<string>): Promise<Auth
     while (roundsLeft-- > 0) await Promise.all(authors.map(author => author.playRound(writers.includes(author))))
   }
   const traffic = playRounds()
-  await until(() => authors.every(({ rounds }) => rounds > 2), 'the traffic runs')
+  await until(() => authors.every(({ rounds }) => rounds > 1), 'the traffic runs')
 
   await Promise.all(poolers.map(pooler => pooler.command('PAUSE')))
   const port = portOf(cluster.url(await replace()))
