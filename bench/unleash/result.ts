@@ -40,8 +40,6 @@ export interface Row extends Pick<Turn, 'mode' | 'baseline'> {
   readonly phase: Phase
   /** Relative to the unchanged application, and corrected by the yardstick. */
   readonly primary: Readonly<Record<'median' | 'min' | 'max', number>>
-  /** The same for the application, together with the proxy if there is one. */
-  readonly app: number
   readonly primaryCpu: number
   readonly replicaShare: number
   readonly checked: number
@@ -50,7 +48,6 @@ export interface Row extends Pick<Turn, 'mode' | 'baseline'> {
 }
 
 const primaryCost = (sample: Sample) => sample.primaryCpu / sample.yardstickMs
-const appCost = (sample: Sample) => (sample.appCpu + sample.proxyCpu) / sample.yardstickMs
 
 export const labelOf = ({ mode, baseline }: Pick<Turn, 'mode' | 'baseline'>): string =>
   baseline === undefined ? mode : `${mode} (${baseline})`
@@ -62,14 +59,13 @@ export function rowsOf(turns: readonly Turn[], phase: Phase): Row[] {
 
   return [...new Map(turns.map(turn => [labelOf(turn), turn]))].map(([label, { mode, baseline }]) => {
     const samples = samplesOf(label)
-    const relative = (cost: typeof appCost) => samples.map(sample => cost(sample) / median(plain.map(cost)))
+    const relative = samples.map(sample => primaryCost(sample) / median(plain.map(primaryCost)))
     const total = (of: (sample: Sample) => number) => samples.reduce((sum, sample) => sum + of(sample), 0)
     return {
       mode,
       baseline,
       phase,
-      primary: spread(relative(primaryCost)),
-      app: median(relative(appCost)),
+      primary: spread(relative),
       primaryCpu: median(samples.map(sample => sample.primaryCpu)),
       replicaShare: median(samples.map(sample => sample.replicaShare)),
       checked: total(sample => sample.checked),
