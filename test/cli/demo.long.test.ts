@@ -160,10 +160,10 @@ describe('the page', () => {
     let seen = ''
     for await (const chunk of events.body!.pipeThrough(new TextDecoderStream())) {
       seen += chunk
-      if (/"warnings".*\n/.test(seen)) break
+      if (/"canaryReads":[1-9].*\n/.test(seen)) break
     }
 
-    expect(seen).toContain('"replica db-2"')
+    expect(seen).toMatch(/"violations":0,"canaryReads":[1-9]/)
     expect(seen).not.toContain('without commit wait')
   })
 
