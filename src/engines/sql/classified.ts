@@ -18,6 +18,8 @@ export interface SqlStatement extends StatementFacts {
   readonly isMulti: boolean
   /** Whether the text may change the schema. */
   readonly changesCatalog: boolean
+  /** @internal Whether the text has DDL that is no migration, because its object is temporary. Default false. */
+  readonly hasTemporaryDdl?: boolean | undefined
   /** Whether the text tells of the statement before it, and so must run on the same server. Default false. */
   readonly looksBack?: boolean
   /** What a BEGIN, or a SET TRANSACTION inside the transaction, declares. Only PostgreSQL has the latter, and sets this. */

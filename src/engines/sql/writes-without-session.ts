@@ -76,8 +76,9 @@ export class WriteGuard {
 }
 
 /** A change of the schema is no user's write. A procedure or a DO block may change both. */
-function changesRows({ kind, changesCatalog }: SqlStatement, text: string): boolean {
-  return kind === 'write' && (!changesCatalog || /^\s*(call|do)\b/i.test(text))
+function changesRows({ kind, changesCatalog, hasTemporaryDdl }: SqlStatement, text: string): boolean {
+  const hasDdl = changesCatalog || hasTemporaryDdl
+  return kind === 'write' && (!hasDdl || /^\s*(call|do)\b/i.test(text))
 }
 
 /** The first frame of the stack that belongs to the application: not to Node, a library or Tidemark. */

@@ -91,6 +91,12 @@ test("with 'error' it is refused, and db.background says that it is meant", asyn
   expect((await db.background.pool.query("select from notes where text = 'job'")).rowCount).toBe(2)
 })
 
+test("with 'error' a migration may still define a temporary function", async () => {
+  const { db } = await open({ writesWithoutSession: 'error' })
+  const { command } = await db.pool.query("create function pg_temp.one() returns int language sql as 'select 1'")
+  expect(command).toBe('CREATE')
+})
+
 test.each<Partial<TidemarkConfig>>([{ writesWithoutSession: 'allow' }, { guarantee: 'latest' }])(
   'with %j it is not',
   async config => {

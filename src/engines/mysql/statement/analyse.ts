@@ -116,6 +116,7 @@ function worstOf(a: Statement, b: Statement): Statement {
     callsCode: a.callsCode || b.callsCode,
     isMulti: a.isMulti || b.isMulti,
     changesCatalog: a.changesCatalog || b.changesCatalog,
+    hasTemporaryDdl: a.hasTemporaryDdl || b.hasTemporaryDdl,
   }
 }
 
@@ -154,11 +155,14 @@ function analyseOne(tokens: readonly Token[]): Statement {
       return { ...unknownStatement(it), ...LEAVES }
   }
   if (!DEFINITIONS.has(first)) return analyseControl(tokens) ?? unknownStatement(it)
-  const isTemporary = tokens.slice(1, 4).includes('temporary')
-  const defines = { ...unknownStatement(it), kind: 'write', changesCatalog: true } as const
-  return isTemporary ? { ...defines, ...LEAVES } : { ...defines, transactionAfter: 'closed' }
+
+  const defines = { ...unknownStatement(it), kind: 'write' } as const
+  if (TEMPORARY_DDL.test(tokens.slice(0, 5).join(' '))) return { ...defines, ...LEAVES, hasTemporaryDdl: true }
+  return { ...defines, changesCatalog: true, transactionAfter: 'closed' }
 }
 
+/** TEMPORARY is not reserved, so elsewhere it may be the name of a permanent object. */
+const TEMPORARY_DDL = /^(?:create(?: or replace)?|drop) temporary /
 const BEGIN = /^(?:begin(?: work)?|start transaction(?: (?:,|read only|read write|with consistent snapshot))*)$/
 const END = /^(commit|rollback)(?: work)?(?: and( no)? (chain))?(?: no release)?$/
 const ROLLBACK_TO = /^rollback(?: work)? to /

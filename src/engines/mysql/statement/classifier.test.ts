@@ -169,3 +169,14 @@ test('texts that differ only in values and comments share one verdict, and a ref
 test.each(['t2', '2t', '`2`', '"2"', 'app.2'])('the digits of the name %s are not a value', name => {
   expect(facts(`select * from ${name}`).words?.at(-1)).toContain('2')
 })
+
+test.each([
+  ['create temporary table t (a int)', false],
+  ['create or replace temporary table t select 1', false],
+  ['select 1; drop temporary table if exists t', false],
+  ['create view temporary as select 1', true],
+  ['drop table temporary', true],
+  ['create temporary table t (a int); create view v as select 1', true],
+])('changes the catalog: %s: %s', (text, changesCatalog) => {
+  expect(facts(text)).toMatchObject(changesCatalog ? { changesCatalog } : { changesCatalog, hasTemporaryDdl: true })
+})

@@ -57,6 +57,8 @@ export interface Statement {
   readonly isSkimmed?: boolean
   readonly isMulti: boolean
   readonly changesCatalog: boolean
+  /** @internal Whether the text has DDL that is no migration, because its object is temporary. Default false. */
+  readonly hasTemporaryDdl?: boolean | undefined
   /** @internal Whether the text begins with USE. Default false. */
   readonly changesDatabase?: boolean
   /** The server that a comment asks for: `tidemark: primary` or `tidemark: replica`. */

@@ -6,6 +6,7 @@ import { NameCollector } from './names.js'
 import { type Fields, parse } from './parser.js'
 import { ANY_USE, joined, LEAVES_ANYTHING, NO_USE } from './session-use.js'
 import type { Statement } from './statement.js'
+import { isTemporaryDdl } from './temporary-ddl.js'
 import { onlyChangesSession, onlySetsLocally, writesNothing } from './text-settings.js'
 import { constant, isFields, list, nodeOf } from './tree.js'
 
@@ -63,7 +64,7 @@ export function analyse(text: string): Statement {
   const kind = kindOf(parts, names)
   const onlyRows = touchesOnlyRows(parsed.statements, names)
   const hasNames = onlyRows || kind === 'read' || kind === 'session'
-  const changesCatalog = kind === 'write' && parsed.statements.some(mayChangeCatalog)
+  const ddl = kind === 'write' ? parsed.statements.filter(mayChangeCatalog) : []
   const last = parts.findLast(part => part.transactionAfter !== undefined)
   return {
     kind,
@@ -84,7 +85,8 @@ export function analyse(text: string): Statement {
     modes: parts.length === 1 ? parts[0]!.modes : undefined,
     constantSettings: names.settings.sets.length > 0 ? constantSettings(parsed.statements) : undefined,
     commits: kind === 'end' && parts[0]?.commits === true,
-    changesCatalog,
+    changesCatalog: !ddl.every(isTemporaryDdl),
+    hasTemporaryDdl: ddl.some(isTemporaryDdl),
     copyTo: parts.some(part => part.copyTo),
     needsValues: names.hasParameters && (kind === 'read' || onlyRows),
     hint: hintOf(text),
@@ -183,7 +185,7 @@ function mayChangeCatalog(statement: Fields): boolean {
   return partOf(statement).kind === 'write' && !WITHOUT_DDL.test(tag)
 }
 
-/** Other connections do not see a temporary table. Some programs make one for each request. */
+/** Some programs make a temporary table for each request, so that counts as an ordinary write. */
 function createsTemporary(tag: string, { relation, into }: Fields): boolean {
   const made = tag === 'CreateStmt' ? relation : isFields(into) ? into.rel : undefined
   return isFields(made) && made.relpersistence === 't'

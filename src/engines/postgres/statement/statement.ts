@@ -107,6 +107,8 @@ export interface Statement {
   readonly commits: boolean
   /** Whether the text may change PostgreSQL's catalog (DDL, DO). Then Tidemark checks the catalog at once. */
   readonly changesCatalog: boolean
+  /** @internal Whether the text has DDL that is no migration, because its object is temporary. Default false. */
+  readonly hasTemporaryDdl?: boolean | undefined
   /** Whether the text has COPY … TO STDOUT. That is a read, but its rows arrive by the copy protocol. */
   readonly copyTo: boolean
   /** Whether the text reads or writes rows, and has a parameter such as `$1`. */
