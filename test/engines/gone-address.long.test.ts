@@ -9,6 +9,8 @@ import { tidemark as postgres, type Tidemark } from '../../src/engines/postgres/
 import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.js'
 import { portOf, SECRET, until, withPort } from '../support/database.js'
 import { describeFlavor } from '../support/mysql-flavors.js'
+import { pgBouncerMissing, startPgBouncer } from '../support/pgbouncer.js'
+import { tcpProxy } from '../support/tcp-proxy.js'
 
 const BACKLOG = 64
 
@@ -78,4 +80,45 @@ function testWith(engine: string, start: () => Promise<Cluster>, open: typeof po
 testWith('PostgreSQL', () => startCluster({ replicas: 1 }), postgres)
 describeFlavor('mysql', 'a silent gateway', () => {
   testWith('MySQL', () => startMysqlCluster({ flavor: 'mysql', replicas: 1 }), mysql)
+})
+
+/** PgBouncer answers logins itself, even when its server is silent. */
+async function openBehindPooler(cluster: Cluster, replicaUrl: string) {
+  const link = await tcpProxy(portOf(cluster.url('primary')))
+  onTestFinished(() => link.close())
+  const settings = { server_connect_timeout: 600, query_wait_timeout: 600 }
+  const pooler = await startPgBouncer(withPort(cluster.url('primary'), link.port), { settings })
+  onTestFinished(() => pooler.close())
+  const options = { secret: SECRET, connectTimeoutMs: 600_000, idleAfterMs: 600_000, logger: { warn() {} } }
+  const db = await postgres({ ...options, primary: pooler.url, replicas: [replicaUrl] })
+  onTestFinished(() => pooler.close().then(() => db.close()))
+
+  const { cluster: known }: Tidemark['core'] = Reflect.get(db, 'core')
+  const [declared, other] = [known.nodes[0]!, known.nodes[1]!]
+  await until(() => declared.usable && other.usable, 'both servers answer')
+
+  async function addressAfterSilence() {
+    link.target = portOf(cluster.url('replica-1'))
+    await until(() => known.primary === declared && declared.usable && other.twinOf === declared, 'the pooler has followed')
+
+    link.deaf = true
+    await until(() => known.primary === other || (declared.unanswered > 9 && declared.isOnlySlow), 'the polls have decided')
+    return known.primary === other ? 'replica' : 'pooler'
+  }
+  return { db, addressAfterSilence }
+}
+
+test.skipIf(pgBouncerMissing)('a pooler that answers only logins is left, unless writes would get another user', async () => {
+  const cluster = await startCluster({ replicas: 1 })
+  onTestFinished(() => cluster.close())
+  await cluster.query('primary', "CREATE TABLE notes (id int); CREATE USER reader PASSWORD 'reader' IN ROLE pg_monitor")
+  await cluster.caughtUp()
+  const asReader = Object.assign(new URL(cluster.url('replica-1')), { username: 'reader', password: 'reader' }).href
+  const sameUser = await openBehindPooler(cluster, cluster.url('replica-1'))
+  const otherUser = await openBehindPooler(cluster, asReader)
+  await cluster.stop('primary')
+  await cluster.promote('replica-1')
+
+  expect(await Promise.all([sameUser.addressAfterSilence(), otherUser.addressAfterSilence()])).toEqual(['replica', 'pooler'])
+  await sameUser.db.session().query('INSERT INTO notes VALUES (1)')
 })

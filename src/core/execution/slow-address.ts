@@ -5,8 +5,8 @@
  * address has a read-only user. Staying with a dead one that refuses nothing would block every request for good.
  *
  * **The rule.** An address whose polls are only late stays in use for as long as anything else is answered there: a statement,
- * a login, or the position query that this class sends on the application's pool. Either choice is safe for the data, because
- * both addresses lead to one incarnation. A failover to another server does not depend on this rule.
+ * or the position query that this class sends on the application's pool. An engine may also count a login. Either choice is safe
+ * for the data, because both addresses lead to one incarnation. A failover to another server does not depend on this rule.
  *
  * The kernel completes TCP handshakes for a busy server, unless its listen queue is full. So a silent address that completes
  * none gets no extra time.

@@ -12,6 +12,7 @@ import { watchHandshake } from '../../sql/watch-handshake.js'
 import type { PostgresNodeSpec } from '../config.js'
 import { byDeadline, Dialer, LateError } from '../driver/dialer.js'
 import { type Driver, destroy, processIdOf, setPipelined } from '../driver/driver.js'
+import { ConnectionView } from '../server/connection-view.js'
 import { learnRenumberedIds } from '../server/decisions.js'
 import type { InternalQueries, InternalQuery } from '../server/internal-queries.js'
 import { type CheckRow, identityOf, observationOf, type PositionRow, type ServerIdentity } from '../server/position-query.js'
@@ -134,8 +135,7 @@ export class MonitorConnection {
     this.#mustRenew = false
     if (this.#isClosed) throw new Error('closed')
     const client = await this.#dialer.connect(connectBy)
-    // A pooler whose sessions are all busy answers nothing but logins.
-    this.#node.noteSignOfLife()
+    this.#noteLogin()
     client.on('error', () => this.#close(client))
     client.on('end', () => this.#close(client))
     try {
@@ -164,6 +164,16 @@ export class MonitorConnection {
     }
   }
 
+  /**
+   * A pooler answers logins itself, whether its sessions are all busy or its server is silent. So a login must not keep writes
+   * from another address of the same server. The exception is an address with another user, who may be read-only.
+   */
+  #noteLogin(): void {
+    const node = this.#node
+    const hasSubstitute = this.#cluster.nodes.some(other => other.twinOf === node && userOf(other) === userOf(node))
+    if (!hasSubstitute) node.noteSignOfLife()
+  }
+
   #close(client = this.#open?.client): void {
     if (client === undefined) return
     if (this.#open?.client === client) this.#open = undefined
@@ -179,6 +189,11 @@ export class MonitorConnection {
       throw error
     }
   }
+}
+
+function userOf({ views }: Node): string | undefined {
+  const view = views.application ?? views.monitor
+  return view instanceof ConnectionView ? view.user : undefined
 }
 
 function newClient(spec: PostgresNodeSpec, driver: Driver): pg.Client {

@@ -52,6 +52,10 @@ export class ConnectionView implements NodeView {
     return this.#row.path_setting
   }
 
+  get user(): string {
+    return this.#row.user_name
+  }
+
   withSettings(settings: SettingsSample): ConnectionView {
     return new ConnectionView(this.#row, settings)
   }
