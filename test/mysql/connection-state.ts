@@ -1,11 +1,11 @@
 /** What a connection is after its set-up and between two users, and what happens when Tidemark's own statements fail. */
-import mysql from 'mysql2'
+import mysql, { type RowDataPacket } from 'mysql2'
 import { createConnection } from 'mysql2/promise'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { systemClock } from '../../src/core/support/clock.js'
 import { isServerError } from '../../src/engines/mysql/driver/driver-errors.js'
 import { Wire } from '../../src/engines/mysql/driver/wire.js'
-import type { Tidemark, TidemarkConfig } from '../../src/engines/mysql/index.js'
+import { asDriver, mysqlTokenStore, type Tidemark, type TidemarkConfig } from '../../src/engines/mysql/index.js'
 import { CHECK } from '../../src/engines/mysql/server/internal-queries.js'
 import { adopt, querySettings } from '../../src/engines/mysql/server/session-settings.js'
 import { HARMLESS, ONLY_ON } from '../../src/engines/mysql/statement/builtins.js'
@@ -120,6 +120,93 @@ export function describeConnectionState(flavor: MysqlFlavor, clusterOf: () => Cl
       await db.session().query("INSERT INTO orders (code) VALUES ('open 2')")
       expect([countLines(), await scalar(db.session(), "SELECT COUNT(*) FROM orders WHERE code LIKE 'open %'")]).toEqual([1, 1])
     })
+  })
+
+  describe('with a global autocommit = 0', () => {
+    const COUNT = 'SELECT COUNT(*) FROM orders'
+    const addOrder = async () => {
+      const other = await createConnection(clusterOf().url('primary'))
+      await other.query('INSERT INTO orders (code) VALUES (UUID())')
+      await other.commit()
+      await other.end()
+      await clusterOf().caughtUp()
+    }
+
+    test.each([[['primary', REPLICA]], [['primary']]])('on %j, a connection’s reads share one snapshot', async nodes => {
+      for (const node of nodes) await setGlobal(node, 'autocommit', '0')
+      const { db } = await open(clusterOf(), { pool: { connectionLimit: 1, resetOnRelease: true } })
+      const fromPool = () => db.session().pool.promise().getConnection()
+      const fromDriver = async () => asDriver(db.session().pool).createConnection().promise()
+
+      for (const connect of [fromPool, fromPool, fromDriver]) {
+        await untilServedBy(db.session(), REPLICA, COUNT)
+        const connection = await connect()
+        const before = await scalar(connection as never, COUNT)
+        await addOrder()
+        const after = await scalar(connection as never, COUNT)
+        await connection.end()
+        expect([after, await stored('%')]).toEqual([before, Number(before) + 1])
+      }
+    })
+
+    test.each([
+      ['only the replica has it', [REPLICA], 'DO 1'],
+      ['the application turns autocommit on', ['primary', REPLICA], 'SET autocommit = 1'],
+    ])('a connection still reads from the replica if %s', async (_, nodes, setup) => {
+      for (const node of nodes) await setGlobal(node, 'autocommit', '0')
+      const { db } = await open(clusterOf())
+      db.pool.on('connection', connection => connection.query(setup))
+      await untilServedBy(db.session(), REPLICA, COUNT)
+      await inCheckout(db, COUNT)
+
+      const session = db.session()
+      await untilServedBy(session, REPLICA, COUNT)
+      const connection = await session.pool.promise().getConnection()
+      const onPrimary = db.stats().reads.onPrimary
+      const total = db.stats().reads.total
+      await connection.query(COUNT).finally(() => connection.release())
+      expect([db.stats().reads.total, db.stats().reads.onPrimary]).toEqual([total + 1, onPrimary])
+    })
+
+    test('the application’s setup leaves no snapshot for the next user', async () => {
+      await setGlobal('primary', 'autocommit', '0')
+      const { db } = await open(clusterOf(), ALONE)
+      db.pool.on('connection', connection => connection.query(COUNT))
+
+      const connection = await db.session().pool.promise().getConnection()
+      await addOrder()
+      expect(await scalar(connection as never, COUNT).finally(() => connection.release())).toBe(await stored('%'))
+    })
+
+    test('the token store commits its positions', async () => {
+      await setGlobal('primary', 'autocommit', '0')
+      const { db } = await open(clusterOf(), { store: mysqlTokenStore({ table: 'manual_positions' }) })
+      const positions = () => clusterOf().query('primary', 'SELECT DISTINCT user_key FROM manual_positions')
+
+      for (const user of ['ann', 'bob']) {
+        await db.session(undefined, { user }).transaction(tx => tx.query('INSERT INTO orders (code) VALUES (UUID())'))
+      }
+      expect((await positions()).length).toBeGreaterThanOrEqual(2)
+    })
+  })
+
+  test('without a setup of the application, one statement restores all variables after a reset', async () => {
+    const { db, tap } = await tapped({ pool: { connectionLimit: 1, charset: 'latin1_bin' } })
+    const variables = async () => {
+      const connection = await db.session().pool.promise().getConnection()
+      const [rows] = await connection.query<RowDataPacket[]>('SHOW SESSION VARIABLES').finally(() => connection.release())
+      return rows.filter(row => !/^(timestamp|rand_seed\d|statement_id)$/.test(row.Variable_name))
+    }
+    const ofLogin = await variables()
+
+    await inCheckout(db, "SET NAMES ascii, sql_mode = '', time_zone = '+03:00', session_track_system_variables = ''", 'SELECT 1')
+    expect(await inCheckout(db, "SELECT HEX('é') AS next_user")).toBe('E9')
+
+    const indexOf = (text: string) => tap.sent.findIndex(each => each.includes(text))
+    const between = tap.sent.slice(indexOf('SET NAMES ascii') + 1, indexOf('next_user'))
+    const countOf = (text: string) => between.filter(each => each.includes(text)).length
+    expect([countOf('SET SESSION'), countOf('time_zone = ')]).toEqual([countOf(RESET), 0])
+    expect(await variables()).toEqual(ofLogin)
   })
 
   describe('the last user’s traces', () => {

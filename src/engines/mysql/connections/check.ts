@@ -10,8 +10,8 @@ import { isServerError } from '../driver/driver-errors.js'
 import type { Wire } from '../driver/wire.js'
 import { CHECK, isOn, LOCATE, PLAIN_CHECK, READ_ONLY, type Row } from '../server/internal-queries.js'
 import { boundsReads } from '../server/positions.js'
-import { assignment, type LoginSettings, querySettings } from '../server/session-settings.js'
-import { sessionQuery, setUp } from '../server/set-up.js'
+import { assignment, type LoginSettings, lostByReset, querySettings } from '../server/session-settings.js'
+import { CONFIRM_NO_AUTOCOMMIT, sessionQuery, setUp, setUpAfterReset } from '../server/set-up.js'
 import type { CheckBatch } from './check-batch.js'
 import type { Observer } from './observer.js'
 import { pendingSetups } from './pending-setups.js'
@@ -55,6 +55,8 @@ export interface CheckContext {
   readonly batch?: CheckBatch | undefined
   /** Lets the application set the connection up. `undefined`: the connection is Tidemark's own. */
   readonly onConnection: ((connection: Connection) => void) | undefined
+  /** Whether `onConnection` would reach a listener of the application now. */
+  hasSetup(): boolean
 }
 
 type SetUp = Pick<Checked, 'row' | 'autocommit' | 'isReadOnly' | 'isLogged' | 'settings' | 'canReset' | 'reset'>
@@ -80,7 +82,7 @@ export async function check(wire: Wire, context: CheckContext): Promise<Checked>
   const isReadOnly = role === 'replica' || context.onlyReads
   const own = { row, autocommit: isOn(row.autocommit ?? '1'), isReadOnly, isLogged: true, settings: login, canReset: false }
   return {
-    ...(onConnection === undefined ? { ...own, reset: async () => wire.cut() } : await forApplication(wire, own, context)),
+    ...(onConnection === undefined ? await forTidemark(wire, own) : await forApplication(wire, own, context)),
     seen,
     writes: writesOf(seen),
     locate,
@@ -88,32 +90,49 @@ export async function check(wire: Wire, context: CheckContext): Promise<Checked>
   }
 }
 
+/** Without autocommit, the release would roll back the token store's writes. */
+async function forTidemark(wire: Wire, own: Omit<SetUp, 'reset'>): Promise<SetUp> {
+  if (!own.autocommit) await wire.query('SET SESSION autocommit = 1')
+  return { ...own, autocommit: true, reset: async () => wire.cut() }
+}
+
 /** The order is that of a plain pool on the primary: the login's settings, then the application's. Tidemark's come last. */
 async function forApplication(wire: Wire, own: Omit<SetUp, 'reset'>, context: CheckContext): Promise<SetUp> {
   const query = (sql: string) => wire.query(sql)
   const given = own.isReadOnly ? await context.settings.forReads(query, own.settings) : undefined
   const values = given?.values ?? own.settings?.values
-  context.onConnection!(wire.connection)
-  await pendingSetups.get(wire.connection)
+  await runApplicationSetup(wire, context)
+
   const session = (await query(sessionQuery(own.row)).catch(unlessRefused))?.[0]
+  const autocommit = isOn(session?.autocommit ?? own.row.autocommit ?? '1')
+  const lacksAutocommit = session !== undefined && !autocommit
+  if (lacksAutocommit) await query(CONFIRM_NO_AUTOCOMMIT)
+
   const setUpText = session && setUp(own.row, session, own.isReadOnly)
   // A server that tracks nothing still serves: positions are asked for, and a connection with state is closed.
   const isSetUp = setUpText !== undefined && (await query(setUpText).catch(unlessRefused)) !== undefined
   if (!isSetUp && own.isReadOnly) await query(READ_ONLY)
-  const reset: Checked['reset'] = async options => {
-    await new Promise<void>((resolve, reject) => wire.connection.reset(error => (error ? reject(error) : resolve())))
-    // The server forgets the mode that the driver has asked for, and MySQL also the character set.
-    if (values !== undefined) await query(assignment(values))
-    if (options?.restoresDatabase && own.row.db) await query(`USE \`${own.row.db.replaceAll('`', '``')}\``)
-    await withoutStacking(wire.connection, async () => {
-      context.onConnection!(wire.connection)
-      await pendingSetups.get(wire.connection)
-    })
+
+  // The server forgets the mode that the driver has asked for, and MySQL also the character set.
+  const lost = isSetUp && values && session ? lostByReset(values, session) : values
+  const inOneStep = isSetUp && autocommit && lost && session && setUpAfterReset(own.row, session, own.isReadOnly, lost)
+
+  const restoreInSteps = async (database: Row[string]) => {
+    if (lost !== undefined) await query(assignment(lost))
+    if (database) await query(`USE \`${database.replaceAll('`', '``')}\``)
+    await withoutStacking(wire.connection, () => runApplicationSetup(wire, context))
+    if (lacksAutocommit) await query(CONFIRM_NO_AUTOCOMMIT)
     if (isSetUp || own.isReadOnly) await query(isSetUp ? setUpText : READ_ONLY)
   }
+  const reset: Checked['reset'] = async options => {
+    await new Promise<void>((resolve, reject) => wire.connection.reset(error => (error ? reject(error) : resolve())))
+    const database = options?.restoresDatabase ? own.row.db : undefined
+    await (inOneStep && !database && !context.hasSetup() ? query(inOneStep) : restoreInSteps(database))
+  }
+
   return {
     row: { ...own.row, db: session?.db ?? own.row.db },
-    autocommit: isOn(session?.autocommit ?? own.row.autocommit ?? '1'),
+    autocommit,
     isReadOnly: own.isReadOnly || isOn(session?.read_only),
     isLogged: isOn(session?.logs ?? '1'),
     settings: own.isReadOnly ? given?.source : own.settings,
@@ -124,4 +143,9 @@ async function forApplication(wire: Wire, own: Omit<SetUp, 'reset'>, context: Ch
         throw error
       }),
   }
+}
+
+async function runApplicationSetup({ connection }: Wire, { onConnection }: CheckContext): Promise<void> {
+  onConnection?.(connection)
+  await pendingSetups.get(connection)
 }

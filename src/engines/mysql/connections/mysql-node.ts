@@ -17,7 +17,8 @@ import { watchHandshake } from '../../sql/watch-handshake.js'
 import type { MysqlNodeSpec } from '../config.js'
 import type { Driver } from '../driver/driver.js'
 import { isServerError, PoolError } from '../driver/driver-errors.js'
-import { LOCATE, PLAIN_CHECK, POSITION, type Row } from '../server/internal-queries.js'
+import { AUTOCOMMIT, statusOf } from '../driver/server-status.js'
+import { isOn, LOCATE, PLAIN_CHECK, POSITION, type Row } from '../server/internal-queries.js'
 import { SYSTEM } from '../server/positions.js'
 import { check } from './check.js'
 import { CheckBatch } from './check-batch.js'
@@ -46,6 +47,8 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
   readonly settings: NodeSettings
   /** The answer to the check of the newest connection. */
   server: Row | undefined
+  /** Whether the application listens to `connection`. */
+  hasSetup = () => true
   /** Called when the server has no room for another of the application's connections. */
   onFull: ((error: unknown) => void) | undefined
   readonly #context: NodeContext
@@ -53,6 +56,8 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
   readonly #connections: Connections
   readonly #turns: PoolTurns<Lease>
   readonly #batch = new CheckBatch()
+  /** The status flags of the application's connection that was handed out last. */
+  #status: number | undefined
   #hasRested = true
   #closed: Promise<void> | undefined
 
@@ -62,6 +67,9 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
     this.spec = spec
     this.node = node
     this.#context = context
+    this.events.on('acquire', connection => {
+      this.#status = statusOf(connection)
+    })
     this.own = new OwnConnections(spec, clock, (options, purpose) => this.#pool(options, purpose))
     const peers = () => context.nodes().filter(other => other !== this)
     this.#observer = new Observer({ node, isDeclared: spec.declaredPrimary, cluster, clock, peers })
@@ -88,6 +96,12 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
   /** The options of mysql2 for this node, with the parts of its URL. */
   get options(): PoolOptions {
     return this.spec.options
+  }
+
+  /** Whether the application's connections have autocommit. `undefined`: none was used yet, and a setup may turn it off. */
+  get autocommit(): boolean | undefined {
+    if (this.#status !== undefined) return (this.#status & AUTOCOMMIT) !== 0
+    return isOn(this.server?.autocommit ?? '1') ? undefined : false
   }
 
   get filters(): Observer['filters'] {
@@ -280,6 +294,7 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
       settings,
       reportsSettings,
       onConnection,
+      hasSetup: () => this.hasSetup(),
       batch,
     }
     const isStrict = isOwn || this.#context.waitMs !== undefined || Number(options.connectTimeout) > 0

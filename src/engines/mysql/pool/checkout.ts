@@ -50,6 +50,13 @@ export class Checkout extends SqlCheckout<MysqlTypes, HeldConnection> {
     return this.heldConnection?.lease.connection
   }
 
+  /** Whether a connection to the primary would have autocommit. `undefined`: not known. */
+  get autocommit(): boolean | undefined {
+    const { executor } = this.#options.statements
+    const { primary } = executor.cluster
+    return primary && executor.targetOf(primary).autocommit
+  }
+
   /** Takes a connection to the primary at once. */
   async connect(): Promise<void> {
     await this.holdConnection(this.#options.scope())
@@ -102,7 +109,9 @@ export class Checkout extends SqlCheckout<MysqlTypes, HeldConnection> {
   }
 
   override runWithoutConnection(statement: ClientStatement<MysqlTypes>): Promise<Result> | undefined {
-    // Without autocommit, a read that locks rows begins a transaction.
+    // Without autocommit, a read begins a transaction.
+    if (this.autocommit === false) return undefined
+    // A read that locks rows keeps its connection in any case, because the setting may not be known yet.
     if (!runsAnywhere(statement.classified) || !statement.classified.standby) return undefined
     // A forced read could write if it were repeated on the primary.
     const read: LastRead = { ...statement }

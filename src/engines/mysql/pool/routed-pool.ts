@@ -40,7 +40,10 @@ export function createRoutedPool(options: RoutedPoolOptions): Pool {
 }
 
 /** Makes `pools` emit the events of a node's connections. Listeners get the server's own connection. */
-export function forwardEvents({ events }: MysqlNode, pools: readonly (() => Pool)[]): void {
+export function forwardEvents(node: MysqlNode, pools: readonly (() => Pool)[]): void {
+  const { events } = node
+  node.hasSetup = () => pools.some(pool => pool().listenerCount('connection') > 0)
+
   const forward = (event: string) => (connection?: Connection) => {
     for (const pool of pools) pool().emit(event, connection)
   }
@@ -190,8 +193,9 @@ export class RoutedPool extends EventEmitter {
       const { template } = this
       if (mayRoute && template.serverStatus === undefined)
         await statements.run('eventual', 'SELECT 1', undefined, UNLOGGED).catch(() => {})
-      // Without autocommit, the first read begins a transaction.
-      if (!mayRoute || !((template.serverStatus ?? AUTOCOMMIT) & AUTOCOMMIT)) await connection.checkout.connect()
+      // Without autocommit, the first read begins a transaction. Until the primary is used, a replica shows what the setup does.
+      const autocommit = connection.checkout.autocommit ?? ((template.serverStatus ?? AUTOCOMMIT) & AUTOCOMMIT) !== 0
+      if (!mayRoute || !autocommit) await connection.checkout.connect()
       return connection
     } catch (error) {
       connection.release()

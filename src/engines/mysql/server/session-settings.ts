@@ -42,11 +42,28 @@ export async function querySettings(query: RunQuery, server: Row): Promise<Login
   return { values, offsets: offsets!, key: JSON.stringify([values, offsets]) }
 }
 
+/** The columns for {@link lostByReset}. {@link defaultsOn} covers each of them. */
+export function defaultColumns(server: Row): string[] {
+  return namesOn(server).map(name => `@@global.${name} AS default_${name}`)
+}
+
+/**
+ * The values that a reset does not bring back, because they are not the server's defaults. The character sets are always
+ * among them, since the driver encodes by the one that the server last reported.
+ */
+export function lostByReset(values: Row, defaults: Row): Row {
+  return Object.fromEntries(Object.entries(values).filter(([name, value]) => value !== defaults[`default_${name}`]))
+}
+
 /** The statement that gives a connection these values. */
 export function assignment(values: Row): string {
+  return `SET SESSION ${assignmentsOf(values)}`
+}
+
+export function assignmentsOf(values: Row): string[] {
   const literal = (value: Row[string]) =>
     value == null ? 'NULL' : /^\d+$/.test(value) ? value : `'${value.replaceAll("'", "''")}'`
-  return `SET SESSION ${Object.entries(values).map(([name, value]) => `${name} = ${literal(value)}`)}`
+  return Object.entries(values).map(([name, value]) => `${name} = ${literal(value)}`)
 }
 
 /**
