@@ -57,6 +57,11 @@ export class ReadFailures<L extends Lease, N extends EngineNode<L>> {
     this.#skipFailedSetups(walk)
   }
 
+  /** Throws a `Reroute` if logins at `node` are paused. Since {@link prepare}, other reads may have taken its idle connections. */
+  beforeConnect(walk: Walk, node: Node): void {
+    if (this.#pausedFor(walk)?.includes(node)) throw new Reroute('busy', undefined, 'replica-failed')
+  }
+
   /** For a read that has got no connection. Returns a `Reroute` if another node may serve it, and otherwise the error. */
   afterConnect(error: unknown, node: Node): unknown {
     const { context, failedSetups } = this.#parts
@@ -189,11 +194,16 @@ export class ReadFailures<L extends Lease, N extends EngineNode<L>> {
   }
 
   /** A read that the primary cannot take over still tries such a replica, since the alternative is to fail. */
-  #skipFailedSetups(walk: Walk): void {
+  #pausedFor({ request }: Walk): Node[] | undefined {
     const { context, failedSetups } = this.#parts
-    const { fence, ladder } = walk.request
     const paused = failedSetups.paused()
-    if (!paused?.length || !context.cluster.writable || isForReplicasOnly(undefined, ladder)) return
+    return paused && context.cluster.writable && !isForReplicasOnly(undefined, request.ladder) ? paused : undefined
+  }
+
+  #skipFailedSetups(walk: Walk): void {
+    const { fence, ladder } = walk.request
+    const paused = this.#pausedFor(walk)
+    if (paused === undefined) return
 
     for (const node of paused) walk.exclude(node)
 

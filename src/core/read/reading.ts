@@ -220,8 +220,10 @@ export class Reading<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
     this.#order.prefer(to)
     const pool = this.#parts.context.nodes.get(to)!
     const lease = pool.take(undefined, this.#read.options.share)
-    if (lease === undefined) return this.#waitForConnection(attempt, to, pool)
-    return this.#keepConnection(attempt, { node: to, lease })
+    if (lease !== undefined) return this.#keepConnection(attempt, { node: to, lease })
+
+    this.#failures.beforeConnect(attempt.walk, to)
+    return this.#waitForConnection(attempt, to, pool)
   }
 
   /** Waits in the pool's queue. If the replica is overloaded, the read may move to another server meanwhile. */
