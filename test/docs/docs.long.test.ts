@@ -58,9 +58,11 @@ test("the README's application shows the author a photo that the replica lacks",
   onTestFinished(() => cluster.resume('replica-1'))
   const PORT = String(await freePort())
   const program = compiled.path(blocks.find(({ document }) => document === 'README.md')!)
-  const child = spawn(process.execPath, [program], { env: { ...envOf(cluster), PORT }, stdio: 'ignore' })
+  const child = spawn(process.execPath, [program], { env: { ...envOf(cluster), PORT, NODE_DEBUG: 'tidemark' } })
+  let log = ''
+  child.stderr.on('data', chunk => (log += chunk))
   onTestFinished(() => void child.kill())
-  const url = `http://127.0.0.1:${PORT}/`
+  const url = `http://127.0.0.1:${PORT}/?key=private`
   const photos = async (cookie = '') => (await fetch(url, { headers: { cookie } })).json()
   await expect.poll(photos, { timeout: 30_000 }).toEqual([])
 
@@ -70,7 +72,17 @@ test("the README's application shows the author a photo that the replica lacks",
   // The README's control: like curl without a jar, fetch follows the redirect and drops the cookies.
   const postWithoutJar = async () => (await fetch(url, { method: 'POST' })).json()
   await expect.poll(postWithoutJar, { timeout: 30_000 }).toEqual([])
+
+  const pasted = placesIn(readFileSync(join(PROJECT, 'README.md'), 'utf8'))
+  expect(pasted).toHaveLength(4)
+  await expect.poll(() => placesIn(log)).toEqual(expect.arrayContaining(pasted))
+  expect(log).not.toMatch(/private|low tide/)
 })
+
+/** The route, the role and the statement of each line of the statement log. Times and reasons differ between runs. */
+function placesIn(log: string): string[][] {
+  return [...log.matchAll(/^TIDEMARK \d+: (\w+ \S+) +(primary|replica) .* {2}(\S.*)$/gm)].map(line => line.slice(1))
+}
 
 describeFlavor('mysql', 'programs', flavor => {
   let servers: Cluster

@@ -41,6 +41,7 @@ describeRule('the statement log has one line for each statement', {}, servers =>
     const line = await log.lineWith(alias)
 
     expect(nodeIn(line)).toBe(servers.nodeAt(rows[0]?.port))
+    expect(line.server).toMatch(nodeIn(line) === REPLICA ? /^replica/ : /^primary/)
     expect(line.text).not.toContain('private')
     return line
   }

@@ -2,7 +2,7 @@
 import { statementLog } from '../../src/core/events/statement-log.js'
 import { until } from './until.js'
 
-const LINE = /^(?<origin>.+?) {2,}(?<server>\S+) +\d+\.\d ms {2}(?<notes>.*?) {2,}(?<text>\S.*)$/
+const LINE = /^(?<origin>.+?) {2,}(?<server>\S.*?) {2,}\d+\.\d ms {2}(?<notes>.*?) {2,}(?<text>\S.*)$/
 
 export type Line = Readonly<Record<'origin' | 'server' | 'notes' | 'text', string>>
 

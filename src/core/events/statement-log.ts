@@ -22,9 +22,12 @@ const MIN_WAIT_MS = 0.05
 /** Control characters include a terminal's escapes, and format characters can reverse the direction of a line. */
 const UNPRINTABLE = /[\p{Cc}\p{Cf}]/gu
 
+interface Server {
+  readonly id: string
+  readonly role: string | undefined
+}
+
 export class LoggedStatement {
-  /** `undefined`: no server has got the statement. */
-  server: string | undefined
   /** Why a read ran on the primary. */
   reason: PrimaryReason | undefined
   hasFailed = false
@@ -32,6 +35,7 @@ export class LoggedStatement {
   readonly #origin: string | undefined
   readonly #text: string
   readonly #startedAt: number
+  #server: string | undefined
   #waitedMs = 0
   #answeredAt: number | undefined
   #heldSince: number | undefined
@@ -44,12 +48,21 @@ export class LoggedStatement {
     this.#startedAt = startedAt
   }
 
+  get hasReachedServer(): boolean {
+    return this.#server !== undefined
+  }
+
+  noteServer({ id, role }: Server): void {
+    this.#server = withRole(role === 'replica' ? 'replica' : 'primary', id)
+  }
+
   /** Notes how a read or a transaction was routed. A transaction that needs the primary has no outcome. */
   readonly noteOutcome = (outcome: Outcome | undefined): void => {
     if (outcome === undefined) return
 
-    const { region, node, reason, waitedMs } = outcome
-    this.server = region === undefined ? node : `${region}/${node}`
+    const { region, node, rung, reason, waitedMs } = outcome
+    const server = rung === 'sessionCache' ? node : withRole(reason === undefined ? 'replica' : 'primary', node)
+    this.#server = region === undefined ? server : `${server} in ${region}`
     this.reason = reason
     this.#waitedMs = waitedMs
   }
@@ -66,16 +79,16 @@ export class LoggedStatement {
   }
 
   /** Notes the server, and the time of its answer. Returns `answer`. */
-  sentTo<R>(server: string, answer: Promise<R>): Promise<R> {
+  sentTo<R>(server: Server, answer: Promise<R>): Promise<R> {
     const end = () => (this.#answeredAt = this.#clock.now())
-    this.server = server
+    this.noteServer(server)
     answer.then(end, end)
     return answer
   }
 
   /** Wraps a function that sends the statement, so that each call goes through {@link sentTo}. */
-  watch<A extends [lease: unknown, node: { readonly id: string }, ...rest: unknown[]], R>(send: (...args: A) => Promise<R>) {
-    return (...args: A): Promise<R> => this.sentTo(args[1].id, send(...args))
+  watch<A extends [lease: unknown, node: Server, ...rest: unknown[]], R>(send: (...args: A) => Promise<R>) {
+    return (...args: A): Promise<R> => this.sentTo(args[1], send(...args))
   }
 
   /** Commit wait or a write policy holds the server's answer back, so the time from that answer to the end is a wait. */
@@ -103,13 +116,18 @@ export class LoggedStatement {
 
     const columns = [
       printable(this.#origin ?? '-').padEnd(11),
-      printable(this.server ?? '-').padEnd(9),
-      duration(now - this.#startedAt).padStart(7),
+      printable(this.#server ?? '-').padEnd(9),
+      duration(now - this.#startedAt).padStart(8),
       notes.filter(Boolean).join(', ').padEnd(6),
       printable(this.#text),
     ]
     statementLog.print(columns.join('  '))
   }
+}
+
+/** A server's default name is its address, and after a failover any name may mislead. */
+function withRole(role: string, name: string): string {
+  return name.startsWith(role) ? name : `${role} ${name}`
 }
 
 function duration(ms: number): string {

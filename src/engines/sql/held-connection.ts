@@ -267,7 +267,7 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
   }
 
   #noteSent<A>({ options }: ClientStatement<T>, answer: Promise<A>): Promise<A> {
-    return entryOf(options)?.sentTo(this.transaction.node.id, answer) ?? answer
+    return entryOf(options)?.sentTo(this.transaction.node, answer) ?? answer
   }
 
   #noteServed({ scope, options }: ClientStatement<T>, text: string | undefined, served: Outcome | undefined): void {

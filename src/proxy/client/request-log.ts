@@ -52,7 +52,7 @@ export class RequestLog {
   noteAnswered(steps: Request, { replica, hasFailed = false }: { replica?: Node; hasFailed?: boolean } = {}): void {
     for (const step of steps.filter(isLogged)) {
       const entry = this.#entryFor(step)
-      entry.server = replica?.id
+      if (replica !== undefined) entry.noteServer(replica)
       entry.hasFailed = hasFailed
       entry.end()
     }
@@ -73,7 +73,7 @@ export class RequestLog {
     const sent = this.#sentByStep.get(step)
     if (sent === undefined || type === BACK.readyForQuery) return
 
-    sent.entry.server = sent.primary.node.id
+    sent.entry.noteServer(sent.primary.node)
     sent.entry.hasFailed ||= type === BACK.error
   }
 
@@ -82,7 +82,7 @@ export class RequestLog {
     for (const sent of this.#sent) {
       if (sent.steps.some(step => sent.primary.expected.includes(step))) return
 
-      sent.entry.hasFailed ||= sent.entry.server === undefined
+      sent.entry.hasFailed ||= !sent.entry.hasReachedServer
       this.#end(sent)
     }
   }
@@ -91,7 +91,7 @@ export class RequestLog {
   close(): void {
     this.onProgress()
     for (const sent of this.#sent) {
-      sent.entry.server = sent.primary.node.id
+      sent.entry.noteServer(sent.primary.node)
       sent.entry.hasFailed = true
       this.#end(sent)
     }

@@ -53,6 +53,17 @@ const STORIES = {
     return Promise.all(['a', 'b', 'c'].map(scope => nodeOf(db.withOptions({ scope }, find))))
   },
 
+  /** The test finds each read in the statement log by its alias. */
+  async logged() {
+    const read = (alias, client = prisma) =>
+      nodeOf(client.$queryRawUnsafe(`SELECT id AS ${alias} FROM photos WHERE id = 1`).then(([row]) => row ?? null))
+    return {
+      before_write: await read('before_write'),
+      in_transaction: await prisma.$transaction(tx => read('in_transaction', tx), PATIENT),
+      after_write: await write().then(() => read('after_write')),
+    }
+  },
+
   async readsOfOneCall() {
     await db.withOptions({ guarantee: 'latest' }, () => Promise.all([find(), find(), find()]))
     return reads.length

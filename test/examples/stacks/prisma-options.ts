@@ -19,6 +19,7 @@ const EXPECTED = {
   interactiveTransaction: ['is committed', 'done', 'is committed'],
   policyInTransaction: ['cannot take effect', 'done', 'cannot take effect'],
   scopesInTransaction: ['primary', 'primary', 'replica'],
+  logged: { before_write: 'replica', in_transaction: 'primary', after_write: 'primary' },
   readsOfOneCall: 1,
 }
 
@@ -28,6 +29,7 @@ export function testPrismaOptions(installed: () => InstalledExample): void {
 }
 
 function testOn(engine: 'postgres' | 'mysql', installed: () => InstalledExample): void {
+  let output: string
   let results: Record<string, unknown>
 
   beforeAll(async () => {
@@ -40,10 +42,16 @@ function testOn(engine: 'postgres' | 'mysql', installed: () => InstalledExample)
     const example = installed()
     await copyFile(join(import.meta.dirname, PROBE), join(example.directory, PROBE))
     const env = { ENGINE: engine, PRIMARY_URL: cluster.url('primary'), REPLICA_URL: cluster.url('replica-1') }
-    results = JSON.parse(/^results: (.*)$/m.exec(await example.run(process.execPath, [PROBE], env))![1]!)
+    output = await example.run(process.execPath, [PROBE], { ...env, NODE_DEBUG: 'tidemark' })
+    results = JSON.parse(/^results: (.*)$/m.exec(output)![1]!)
   }, MYSQL_START_MS)
 
   test.each(Object.entries(EXPECTED))('%s', (story, expected) => {
     expect(results[story]).toEqual(expected)
+  })
+
+  test('the statement log names the servers whose rows Prisma has returned', () => {
+    const lines = [...output.matchAll(/^TIDEMARK \d+: - +(primary|replica).* SELECT id AS (\w+)/gm)]
+    expect(Object.fromEntries(lines.map(([, server, alias]) => [alias, server]))).toEqual(results.logged)
   })
 }

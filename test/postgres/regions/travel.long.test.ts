@@ -1,4 +1,5 @@
 /** Users who travel between regions that take writes see their own writes at once. */
+
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import type pg from 'pg'
 import Cursor from 'pg-cursor'
@@ -8,6 +9,7 @@ import { CREATE_REGION_TABLE, regionTable } from '../../../src/engines/postgres/
 import { type Regions, startRegions } from '../../../src/testing/index.js'
 import { withClient } from '../../pool/setup.js'
 import { SECRET } from '../../support/database.js'
+import { CollectedLog } from '../../support/statement-log.js'
 
 const SCHEMA = `CREATE TABLE photos (id text PRIMARY KEY, caption text);
   CREATE PUBLICATION photos FOR TABLE photos WITH (publish = 'insert'); ${CREATE_REGION_TABLE}`
@@ -61,6 +63,19 @@ test('an author who travels sees her photo at once', async () => {
     token = remote.token()
   }
   expect(missed).toBeGreaterThan(0)
+})
+
+test("the statement log names only the server whose answer has won a traveller's read", async () => {
+  using log = new CollectedLog()
+  const author = databases.eu!.session()
+  await author.query(SAVE, ['logged', 'low tide'])
+
+  const traveller = databases.us!.session(author.token())
+  await traveller.query(READ, ['logged'])
+
+  const { node, region } = traveller.lastOutcome!
+  const [server, loggedRegion] = (await log.lineWith('caption')).server.split(' in ')
+  expect([server, loggedRegion]).toEqual([expect.stringContaining(node), region])
 })
 
 test('on a new device, nobody waits for a region in which nobody writes', async () => {
