@@ -104,7 +104,7 @@ export class Cluster extends ClusterPositions {
 
   /**
    * Records a node's reported role and position, checks that the node may serve, chooses the primary, and notifies the
-   * listeners. Ignores an observation that is older than the previous one.
+   * listeners. Ignores an observation that is older than the previous one, or from a server that the address has left.
    */
   observe(node: Node, seen: Observation): void {
     const isLate = seen.sentAt < node.observedAt
@@ -112,6 +112,7 @@ export class Cluster extends ClusterPositions {
     if (isLate && node.balanced) this.noteServer(node, seen)
     // A node that has left the cluster may still answer an earlier position query.
     if (isLate || !this.nodes.includes(node)) return
+    if (node.hasMovedFrom(seen)) return
     if (isFromBeforePromotion(seen, this.#succession.claims.of(node))) return
 
     const { observedAt: at, applied, lineage, incarnation, role } = node
@@ -160,7 +161,7 @@ export class Cluster extends ClusterPositions {
     const earlierRecord = isSameIncarnation ? node.record : undefined
     node.role = seen.role
     node.record = Math.max(earlierRecord ?? 0, seen.record ?? 0, seen.epoch ?? 0)
-    node.incarnation = seen.incarnation
+    node.noteIncarnation(seen)
     this.#resolveDuplicates(node, seen)
   }
 

@@ -60,6 +60,24 @@ test('a primary that is read-only is polled on new connections, too', async () =
   expect(cluster.node('p').incarnation).toBe('server B')
 })
 
+test('an old connection does not overrule a newer one, but the address may move back', async () => {
+  const { clock, cluster, leadsTo, connect, switchOver } = await started()
+  const node = cluster.node('p')
+  const answerOfA = (connectedAt: number) =>
+    answer('replica', 100, clock.now(), { incarnation: 'server A', epoch: 2, connectedAt })
+  switchOver()
+  await clock.advance(1_000)
+  leadsTo.p = 'B'
+  connect('p')
+  await clock.advance(1_000)
+
+  cluster.observe(node, answerOfA(0))
+  expect([node.incarnation, node.role]).toEqual(['server B', 'primary'])
+
+  cluster.observe(node, answerOfA(clock.now()))
+  expect([node.incarnation, node.role]).toEqual(['server A', 'replica'])
+})
+
 test('refused writes share one round of new connections', async () => {
   const { monitor, counts, leadsTo, switchOver, picture } = await started()
   switchOver()

@@ -19,7 +19,7 @@
  * 4. `node-view.ts`: whether a table's name means the same on a replica as on the primary.
  */
 
-import type { Executed, Role } from '../position/timeline.js'
+import type { Executed, Observation, Role } from '../position/timeline.js'
 import { KnownServers } from './known-servers.js'
 import type { NodeViews } from './node-view.js'
 import { ReadTimes } from './read-times.js'
@@ -92,6 +92,8 @@ export class Node {
   readonly readTimes = new ReadTimes()
   /** Identifies one uninterrupted run of the server. A restart or a rebuild begins a new incarnation. */
   incarnation: string | undefined
+  /** The `connectedAt` of the connection that has found `incarnation` at this address. */
+  #foundAt = Number.NEGATIVE_INFINITY
   /** Set if this node is a duplicate: the node through which the same server is used. No server may count twice. */
   twinOf: Node | undefined
   /**
@@ -169,6 +171,22 @@ export class Node {
     this.definesCluster = config.definesCluster ?? false
     this.declaredPrimary = 'declaredPrimary' in config && config.declaredPrimary === true
     this.servers = new KnownServers(this.balanced)
+  }
+
+  /**
+   * @internal Whether the response is from a server that this address has left, because a newer connection has found another.
+   *
+   * A DNS name steers only new connections, and the old ones keep answering. If the latest response counted, the node would
+   * alternate between both servers for as long as traffic keeps an old connection open.
+   */
+  hasMovedFrom({ incarnation, sentAt, connectedAt = sentAt }: Observation): boolean {
+    return !this.balanced && incarnation !== this.incarnation && connectedAt < this.#foundAt
+  }
+
+  /** @internal Records which server answers at this address. */
+  noteIncarnation({ incarnation, sentAt, connectedAt = sentAt }: Observation): void {
+    if (incarnation !== this.incarnation) this.#foundAt = connectedAt
+    this.incarnation = incarnation
   }
 
   /**

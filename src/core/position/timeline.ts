@@ -17,6 +17,8 @@ export interface Observation {
   readonly sentAt: number
   /** When the response was complete, on this process's monotonic clock. */
   readonly receivedAt: number
+  /** @internal When the connection that has given this response was first checked. Default: `sentAt`, as for a new one. */
+  readonly connectedAt?: number | undefined
   readonly role: Role
   /** Whether a primary refuses writes for now. Its address may lead to a successor by now. Default false. */
   readonly isReadOnly?: boolean | undefined

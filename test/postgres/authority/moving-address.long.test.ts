@@ -4,6 +4,7 @@ import { type Tidemark, type TidemarkConfig, tidemark } from '../../../src/engin
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { openWaiting, portOf, SECRET, until, withPort } from '../../support/database.js'
 import { failure, settled } from '../../support/failover.js'
+import { BEYOND_PATIENCE_MS } from '../../support/patience.js'
 import { type TcpProxy, tcpProxy } from '../../support/tcp-proxy.js'
 
 const SAVE = 'INSERT INTO notes (body) VALUES ($1)'
@@ -117,6 +118,23 @@ describe('the address itself is the node for writes', () => {
     await until(() => statusOf('rw').timeline! > timeline!, 'the move is noticed')
     for (const body of ['1', '2', '3']) await save(body)
     expect([await bodies('primary'), await bodies('replica-1')]).toEqual([['before'], ['1', '2', '3', 'before']])
+  })
+
+  test('it moves after the old primary has returned as a standby: open connections to that one fail no write', async () => {
+    const url = withPort(cluster.url('primary'), address.port)
+    const servers = { primary: { name: 'rw', url }, replicas: [], pool: { idleTimeoutMillis: BEYOND_PATIENCE_MS } }
+    db = await tidemark({ ...options(), ...servers, waitForCatalog: true, secret: SECRET, idleAfterMs: BEYOND_PATIENCE_MS })
+    await cluster.stop('primary')
+    await cluster.promote('replica-1')
+    await cluster.rejoin('primary')
+    await until(() => statusOf('rw').role === 'replica' && statusOf('rw').usable, 'the standby is seen')
+    await db.eventual.query('SELECT * FROM notes', [], { on: 'replica' })
+
+    moveTo('replica-1')
+    await until(() => isPrimary('rw'), 'the address is followed')
+    await save('after')
+
+    expect(await bodies('replica-1')).toEqual(['after'])
   })
 })
 

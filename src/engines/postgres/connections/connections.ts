@@ -8,7 +8,7 @@
  *
  * 1. The check queries the server's incarnation, and tags the connection with it.
  * 2. A read that was routed by a remembered position is sent only on a connection to the same incarnation.
- * 3. Otherwise the server's position is queried again on that connection, and the read is routed again.
+ * 3. Otherwise the read is routed again. A connection to an earlier incarnation is closed.
  *
  * A connection of Tidemark's own pools stays out of the pool for a moment after use (`recent-leases.ts`). The pool's
  * limits still hold, because a release returns the connection at once if a caller is waiting or if it has been out for a second.
@@ -120,7 +120,7 @@ export class Connections {
       return onOwnConnection(driver, config, timeoutMs, clock, second => probePoolMode(first, second, clock))
     })
     this.#check = new ConnectionCheck(clock, this.deadlines, identify, (seen, identity) => {
-      this.keepThroughRestart(seen, identity)
+      if (!node.hasMovedFrom(seen)) this.keepThroughRestart(seen, identity)
       cluster.observe(node, seen)
     })
 
@@ -283,7 +283,7 @@ export class Connections {
       this.#checkAndHandOut(connection, request)
     } else if (reuse.isCurrent(tag)) {
       request.callback(undefined, this.#lease(connection, tag))
-    } else if (reuse.leadsToEarlierPrimary(tag) || reuse.isExpired(tag)) {
+    } else if (reuse.leadsToEarlierServer(tag) || reuse.isExpired(tag)) {
       connection.release(true)
       this.#acquire(request)
     } else if (reuse.needsReset(tag)) {

@@ -60,10 +60,11 @@ export class ReuseRules {
   }
 
   /**
-   * Whether the server has restarted, or the address has moved to another server, since the connection was opened to a
-   * primary. That earlier primary may never respond, so the connection is closed rather than checked again.
+   * Whether the server has restarted, or the address has moved to another server, since the connection was checked. Such a
+   * connection is closed rather than checked again: the earlier server may never respond, and only a new connection shows
+   * where the address leads now. That also holds through a pooler, since each server may have its own.
    */
-  leadsToEarlierPrimary({ identity, role, pooler }: Tag): boolean {
-    return role === 'primary' && pooler === undefined && !this.#node.balanced && identity.incarnation !== this.#node.incarnation
+  leadsToEarlierServer({ identity }: Tag): boolean {
+    return !this.#node.balanced && identity.incarnation !== this.#node.incarnation
   }
 }
