@@ -471,8 +471,8 @@ export class Connections {
 
     for (const { tag } of this.#leased) {
       const isSame = tag.role === role && (tag.writes === undefined || tag.writes === lineageOf(system, epoch ?? 0))
-      const { pid, searchPath } = tag.identity
-      if (tag.pooler !== undefined && isSame) tag.identity = { ...identity, pid, searchPath }
+      const { pid, searchPath, connectedAt } = tag.identity
+      if (tag.pooler !== undefined && isSame) tag.identity = { ...identity, pid, searchPath, connectedAt }
     }
   }
 

@@ -145,7 +145,7 @@ export class MonitorConnection {
       const { row, internalQueries, isPooled } = await this.#identifier.ofMonitor(processIdOf(client), query)
       // `send/plan.ts` says why nothing may be pipelined through a pooler.
       if (isPooled) setPipelined(client, false)
-      const identity = identityOf(row)
+      const identity = { ...identityOf(row), connectedAt: sentAt }
       const record =
         row.recovering && row.timeline === null && row.refusal === undefined
           ? await this.#within(deadline, newestRecord(client, internalQueries.record), client)

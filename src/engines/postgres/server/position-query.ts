@@ -59,6 +59,8 @@ export interface ServerIdentity extends WalGeometry, Answerer {
   readonly version: number
   /** The connection's search path when it was checked. */
   readonly searchPath: SearchPath
+  /** @internal See `Observation.connectedAt`. */
+  readonly connectedAt?: number | undefined
   /** The server's reason, if it refuses the queries for its position. */
   readonly refusal?: string | undefined
 }
@@ -142,6 +144,7 @@ export function observationOf(
   return {
     sentAt,
     receivedAt,
+    connectedAt: identity.connectedAt,
     role: row.recovering ? 'replica' : 'primary',
     system: identity.system,
     incarnation: identity.incarnation,
