@@ -361,5 +361,12 @@ describe('tokens', () => {
     const writer = await withToken(`latest,${token}`)
     await expect.poll(() => writer.query(look(id))).toContain('N WARNING 01000')
     expect(await client.value('show tidemark.token')).not.toBe(token)
+
+    // A read that only the primary may serve reports the loss, too, and a ping does not.
+    const other = await withToken(token)
+    const onPrimary = `/* tidemark: primary */ ${look(id)}`
+    expect(await other.query('select 1')).not.toContain('N WARNING 01000')
+    expect(await other.query(onPrimary)).toContain('N WARNING 01000')
+    expect(await other.query(onPrimary)).not.toContain('N WARNING 01000')
   })
 })

@@ -30,6 +30,7 @@ import type { Reading } from '../read/reading.js'
 import { type Read, type ReadAttempt, Reads, type SendRead } from '../read/reads.js'
 import { isBoundToRequest } from '../read/request-order.js'
 import type { OtherRegion } from '../regions/regions.js'
+import type { Fence } from '../routing/fence.js'
 import type { Ladder } from '../routing/ladder.js'
 import { Reroute } from '../routing/reroute.js'
 import type { WritePolicy } from '../routing/write-policy.js'
@@ -318,6 +319,11 @@ export class Executor<L extends Lease = Lease, N extends EngineNode<L> = EngineN
    */
   isCertain(session: Session): Promise<boolean> {
     return this.#whenReady(session, undefined, () => this.#fences.isCertain(session))
+  }
+
+  /** @internal The fence of a read that the caller itself sends to the primary. Computing it reports a lost write. */
+  fenceOnPrimary(session: Session): Promise<Fence> {
+    return this.#whenReady(undefined, undefined, async () => this.#fences.onPrimary(session, undefined))
   }
 
   /** After a failover, converts `position` to the new primary's log, without writes that may be lost. Never rejects. */

@@ -1,6 +1,7 @@
 /** Chooses what a client's next read must see. */
 import type { ReadScope } from '../../core/execution/execution-context.js'
 import { isPresent } from '../../core/routing/fence.js'
+import type { Session } from '../../core/session/session.js'
 import { someTimeline } from '../../core/token/history.js'
 import { GUARANTEE } from '../sql/own-settings.js'
 import type { Client } from './client.js'
@@ -20,7 +21,11 @@ export function requestedGuarantee({ context, state, tokens }: Client): ReadScop
 export function readsAsWrite(client: Client): boolean {
   const requested = requestedGuarantee(client)
   if (typeof requested !== 'object' || requested.needsOf().primary !== 'only') return false
-  return !someTimeline(requested.history, timeline => !isPresent(timeline, client.context.database.cluster))
+  return !knowsOtherTimeline(requested, client)
+}
+
+export function knowsOtherTimeline({ history }: Session, { context }: Client): boolean {
+  return someTimeline(history, timeline => !isPresent(timeline, context.database.cluster))
 }
 
 /** What the client has asked for, or more if its transaction needs more. */

@@ -21,8 +21,8 @@ import type { Source } from '../../core/session/bookmark.js'
 import { isCatalogError } from '../../engines/postgres/driver/driver-errors.js'
 import type { ProxyNode, SocketLease, Ticket } from '../backend/engine.js'
 import { ConnectionLostError, type ServerConnection } from '../backend/server-connection.js'
-import * as wire from '../wire/index.js'
 import type { Client } from './client.js'
+import { POSSIBLY_LOST } from './lost-writes.js'
 import { because, tablesOf } from './obstacle.js'
 import { onlyPrepares } from './preparation.js'
 import { type Fallback, startsStatement } from './primary-request.js'
@@ -32,12 +32,6 @@ import { OtherSettingsError } from './replica-settings.js'
 import type { Request } from './request-reader.js'
 import type { Needs } from './servers.js'
 import { statementKey } from './statement-key.js'
-
-const POSSIBLY_LOST = wire.errorResponse({
-  severity: 'WARNING',
-  code: '01000',
-  message: 'a write that tidemark.token names may have been lost in a failover',
-})
 
 const NOT_SERVED = Object.freeze({ result: undefined })
 

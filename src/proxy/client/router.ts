@@ -24,6 +24,7 @@ import * as wire from '../wire/index.js'
 import { FRONT, Refusal, STATUS } from '../wire/index.js'
 import { type Client, type Left, type Routed, UNDER_WAY } from './client.js'
 import { answerTo, leadingStatement, type Result, runLocally } from './local-answer.js'
+import { mayMissLostWrite, warnOfLostWrite } from './lost-writes.js'
 import { because, chooseDestination, type Destination, type Obstacle, type Pending, type ToReplica } from './obstacle.js'
 import { onlyCloses, onlyPrepares, preparingSteps, withSync } from './preparation.js'
 import { type Fallback, noteOnPrimary, startsStatement } from './primary-request.js'
@@ -372,10 +373,11 @@ export class Router {
     // The primary first gets the prepared statements that it lacks, unless a pooler's DISCARD ALL would drop them at once.
     const discards = request.length === 1 && request[0]!.shape?.resets === 'all' && !transaction.isAhead
     const catchesUp = statements.isAhead && !discards && primary.status === STATUS.idle && !primary.expected.isOpen
-    if (catchesUp && !primary.isQuiet) return request
+    const checksLoss = !why.isCounted && !primary.expected.isOpen && mayMissLostWrite(request, this.#client)
+    if ((catchesUp || checksLoss) && !primary.isQuiet) return request
 
     const loadsSettings = this.#needsCommitWaitSetting(request, primary)
-    const needsSetup = loadsSettings || catchesUp || transaction.isAhead
+    const needsSetup = loadsSettings || catchesUp || checksLoss || transaction.isAhead
     if (primary.expected.isOpen || !needsSetup) return this.#send(request, primary, why)
 
     this.#current = 'waiting'
@@ -383,6 +385,7 @@ export class Router {
       if (catchesUp) await statements.handOver(primary)
       if (transaction.isAhead) await transaction.handOver(primary, request)
       if (loadsSettings) await state.loadSettings(primary)
+      if (checksLoss) await warnOfLostWrite(this.#client)
     }
     const resume = (error: unknown) => this.#afterWait(request, primary, error, () => this.#send(request, primary, why))
     return setUp().then(resume, resume)
