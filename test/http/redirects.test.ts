@@ -184,7 +184,7 @@ test('a session passes on the redirect of a service that it has called', async (
 })
 
 test('a burst of redirects is no write either', async () => {
-  const { cluster, open, pass, page } = await newShop({}, { headers: { 'user-agent': 'Mozilla/5.0' } })
+  const { cluster, open, placeOrder, page, pass } = await newShop({}, { headers: { 'user-agent': 'Mozilla/5.0' } })
   for (const { run, respond } of Array.from({ length: 6 }, () => open('POST'))) {
     await run(findOrder)
     await pass(10)
@@ -192,9 +192,9 @@ test('a burst of redirects is no write either', async () => {
   }
   expect(await page({ headers: PUBLIC })).toMatchObject({ order: 'placed' })
 
-  cluster.crash('a')
-  await pass(5_000)
-  expect(await page()).toMatchObject({ node: 'b' })
+  cluster.resumeReplay('b')
+  await placeOrder('paid')
+  expect(await page({ headers: PUBLIC })).toMatchObject({ node: 'b', order: 'placed' })
 })
 
 test('a known user stays new on this device after a redirect', async () => {

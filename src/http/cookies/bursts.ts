@@ -28,7 +28,7 @@ import { hash } from 'node:crypto'
 import { MAX_OFFSET, Position } from '../../core/position/position.js'
 import type { Session } from '../../core/session/session.js'
 import { RecentMap } from '../../core/support/recent-map.js'
-import { allWrites } from '../../core/token/history.js'
+import { allWrites, EMPTY_HISTORY } from '../../core/token/history.js'
 import { placeholdersFor } from '../../core/token/overflow.js'
 import { isIncluded, readToken, sameAudience } from '../protocol/carrier.js'
 import type { HeaderReader } from '../protocol/headers.js'
@@ -160,6 +160,19 @@ export function sharedToken({ codec, history, user }: Session): string {
   const writes = somewhereIn(allWrites(history))
   const reads = somewhereIn(history.reads)
   return codec.encode({ writes, reads, uncertain: true, lateUntil }, { boundTo: user, issuedAt })
+}
+
+/**
+ * For a redirect in a burst, because the shared token would stand for a write. Only `last` then has the redirect's token, and this
+ * constant cookie shows that the browser has evicted nothing (`expired-cookies.ts`).
+ */
+export function emptyToken({ codec }: Session): string {
+  return codec.encode(EMPTY_HISTORY, { issuedAt: 0 })
+}
+
+/** Whether {@link emptyToken} is among the `held` tokens in place of `token`. */
+export function hasEmptyTokenFor(token: string, held: readonly string[]): boolean {
+  return held.some(each => readToken(each)?.issuedAt === 0) && readToken(token)?.isPrecaution === true
 }
 
 function somewhereIn({ entries }: Position): Position {

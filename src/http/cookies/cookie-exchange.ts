@@ -3,7 +3,7 @@ import type { Session } from '../../core/session/session.js'
 import { readToken, tokenName } from '../protocol/carrier.js'
 import type { HeaderReader, Line } from '../protocol/headers.js'
 import { tokensEndedBy, tokensReplacedBy } from '../protocol/replaced-tokens.js'
-import { type Admission, type Bursts, browserOf, hasPlaceholder, sharedToken } from './bursts.js'
+import { type Admission, type Bursts, browserOf, emptyToken, hasPlaceholder, sharedToken } from './bursts.js'
 import type { Cookie, TokenCookies } from './cookies.js'
 import { allowForExpiredCookies, type BrowserState } from './expired-cookies.js'
 import { fallbackCookie, isSignedFor, type LastingCookies, lastCookie, lateCookie, regionCookie } from './lasting-cookies.js'
@@ -58,9 +58,10 @@ export class CookieExchange {
     if (!isAdmitted && kind === 'optional') return []
 
     const lasting = this.#keep(this.#lastingCookies(token, lateWritesMs))
-    // The shared token would stand for a write. Without its cookie, the token in `last` gets a floor, as after an eviction.
-    if (!isAdmitted && kind === 'redirect') return lasting
-    if (!isAdmitted) return [['Set-Cookie', cookies.add(sharedToken(session), overTls)], ...lasting]
+    if (!isAdmitted) {
+      const shared = kind === 'redirect' ? emptyToken(session) : sharedToken(session)
+      return [['Set-Cookie', cookies.add(shared, overTls)], ...lasting]
+    }
 
     // A token that the browser has is set again, so that it does not expire before the tokens that it replaces.
     const removed = this.#remove([...received.lasting.replacedBy(session, token), ...replaces.map(tokenName), ...replaced])

@@ -49,6 +49,7 @@
  */
 import type { Session } from '../../core/session/session.js'
 import { readToken, sameAudience } from '../protocol/carrier.js'
+import { hasEmptyTokenFor } from './bursts.js'
 import { TOKEN_COOKIE_SECONDS } from './cookies.js'
 import { fallbackCookie, type Last, type LastingCookies } from './lasting-cookies.js'
 import { TRANSIT_MS } from './stamps.js'
@@ -98,7 +99,7 @@ function isOnlyUser(token: string, { accepted }: Session): boolean {
 }
 
 function isHeld({ token }: Last, { held, lasting }: BrowserState): boolean {
-  return held.includes(token) && !lasting.isOverflowing
+  return (held.includes(token) || hasEmptyTokenFor(token, held)) && !lasting.isOverflowing
 }
 
 /** A time before which the writes of all missing cookies were acknowledged. */
