@@ -82,6 +82,14 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
       redirect('without a primary, the token of a redirect still protects an in-doubt commit'),
     ],
   ]),
+  ...mutantsOf('src/http/response/freshness-header.ts', [
+    [
+      'outage-ends-caching',
+      'isForSharedCaches(response)',
+      'false',
+      ['test/http/caches.test.ts', 'a stale response to a read with "s-maxage=60" gets "s-maxage=60"'],
+    ],
+  ]),
   ...mutantsOf('src/core/session/redirect-floor.ts', [
     [
       'redirect-trusts-clock',

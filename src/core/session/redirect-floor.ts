@@ -15,8 +15,8 @@
  */
 import type { Cluster } from '../cluster/cluster.js'
 import type { ConsistencyToken, TokenCodec } from '../token/codec.js'
-import { type History, neededBy } from '../token/history.js'
-import type { Session } from './session.js'
+import { type Guarantee, type History, neededBy } from '../token/history.js'
+import type { ExpiredWrites } from './expired-writes.js'
 
 const MAX_CLOCK_SKEW_MS = 60_000
 
@@ -26,6 +26,13 @@ export interface Redirect {
   readonly issuedAt: number
   /** The redirect happened before this time, by this host's clock. */
   readonly before: number
+}
+
+/** The part of a session that is used here. */
+interface Redirected {
+  readonly causal: { redirect: Redirect | undefined; readonly expired: ExpiredWrites | undefined }
+  readonly guarantee: Guarantee
+  readonly codec: TokenCodec
 }
 
 /** `token` must have been verified. */
@@ -40,7 +47,7 @@ export function joinRedirects(a: Redirect | undefined, b: Redirect | undefined):
 }
 
 /** The redirect that a token with this history must pass on. `undefined`: its reader sees as much anyway. */
-export function inheritedRedirect({ causal, guarantee }: Session, history: History): Redirect | undefined {
+export function inheritedRedirect({ causal, guarantee }: Redirected, history: History): Redirect | undefined {
   if (causal.redirect === undefined) return undefined
 
   const isUncertain = history.uncertain || history.lateUntil !== undefined
@@ -50,7 +57,7 @@ export function inheritedRedirect({ causal, guarantee }: Session, history: Histo
 }
 
 /** Ends the session's redirect once all replicas have its floor. A recent one stays, since other processes may use other replicas. */
-export function endAppliedRedirect({ causal, codec }: Session, { nodes, primary }: Cluster): void {
+export function endAppliedRedirect({ causal, codec }: Redirected, { nodes, primary }: Cluster): void {
   if (causal.redirect === undefined || codec.now() - causal.redirect.before < MAX_CLOCK_SKEW_MS) return
 
   const floor = causal.expired?.floor
