@@ -120,7 +120,9 @@ export class Connections {
       return onOwnConnection(driver, config, timeoutMs, clock, second => probePoolMode(first, second, clock))
     })
     this.#check = new ConnectionCheck(clock, this.deadlines, identify, (seen, identity) => {
-      if (!node.hasMovedFrom(seen)) this.keepThroughRestart(seen, identity)
+      // An old connection to a pooler has reached another server. Only a new one can tell a restart from a moved address.
+      if (node.hasMovedFrom(seen)) this.replaceAll()
+      else this.keepThroughRestart(seen, identity)
       cluster.observe(node, seen)
     })
 
