@@ -8,6 +8,7 @@ const FILES_PER_HEAVY = 7
 const SLOW = [
   '.nightly.',
   ...HEAVY,
+  'test/recovery/',
   'test/patroni/',
   'test/proof/',
   'test/strategies/',
