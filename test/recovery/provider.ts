@@ -1,6 +1,6 @@
 /**
  * Imitates a hosted provider on real servers: a primary and a standby behind a writer name and a reader name, with users who
- * are no superusers. Like DNS, a name steers only new connections.
+ * are no superusers.
  */
 import { createConnection } from 'mysql2/promise'
 import { grantsFor } from '../../src/engines/postgres/server/grants.js'
@@ -8,7 +8,7 @@ import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing
 import type { Engine } from '../rules/table/servers.js'
 import { portOf, withPort } from '../support/database.js'
 import { type PgBouncer, startPgBouncer } from '../support/pgbouncer.js'
-import { tcpProxy } from '../support/tcp-proxy.js'
+import { Names } from './names.js'
 
 export type Name = 'writer' | 'reader'
 export type Urls = Readonly<Record<Name, string>>
@@ -23,6 +23,8 @@ const NOTES = 'CREATE TABLE notes (author int, id int, PRIMARY KEY (author, id))
 
 const SETUP: Readonly<Record<Engine, readonly string[]>> = {
   postgres: [
+    // A rejoin copies every database.
+    ...['template0', 'template1'].flatMap(name => [`ALTER DATABASE ${name} IS_TEMPLATE false`, `DROP DATABASE ${name}`]),
     // A failover causes hundreds of logins, whose password hashing would take most of the test's CPU.
     `SET scram_iterations = 1;
      CREATE ROLE app LOGIN PASSWORD '${PASSWORD}';
@@ -46,7 +48,8 @@ export class Provider {
   readonly #leadsTo: Record<Name, string> = { writer: 'primary', reader: 'replica-1' }
   readonly #urls = new Map<Route, Urls>()
   readonly #ownPoolers = new Map<Name, PgBouncer>()
-  readonly #opened: { close(): Promise<void> }[] = []
+  readonly #poolers: PgBouncer[] = []
+  readonly #names = new Names()
 
   static async start(engine: Engine): Promise<Provider> {
     const start = engine === 'mysql' ? startMysqlCluster : startCluster
@@ -94,7 +97,7 @@ export class Provider {
   }
 
   async close(): Promise<void> {
-    await Promise.all(this.#opened.map(each => each.close()))
+    await Promise.all([this.#names, ...this.#poolers].map(each => each.close()))
     await this.cluster.close()
   }
 
@@ -120,15 +123,14 @@ export class Provider {
 
   async #startPooler(url: string): Promise<PgBouncer> {
     const pooler = await startPgBouncer(url, { users: { [MONITOR.user]: PASSWORD }, settings: { auth_type: 'md5' } })
-    this.#opened.push(pooler)
+    this.#poolers.push(pooler)
     return pooler
   }
 
   async #openNames(urlOf: (node: string) => string): Promise<Urls> {
     const open = async (name: Name) => {
-      const relay = await tcpProxy(0, () => portOf(urlOf(this.#leadsTo[name])))
-      this.#opened.push(relay)
-      return withPort(urlOf('primary'), relay.port)
+      const port = await this.#names.add(() => portOf(urlOf(this.#leadsTo[name])))
+      return withPort(urlOf('primary'), port)
     }
     return { writer: await open('writer'), reader: await open('reader') }
   }

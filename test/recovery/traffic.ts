@@ -12,7 +12,7 @@ const WRITES_IN_A_ROW = 3
 /** A pool hands out its newest connection first, so only concurrent requests reach the older ones. */
 const CROWD = 3
 /** The monitor may pause for 15 seconds before it looks for another server behind a name. */
-export const RECOVERY_MS = PATIENCE_MS + 15_000
+export const RECOVERY_MS = 2 * PATIENCE_MS + 15_000
 
 export class Traffic {
   readonly application: Application
