@@ -79,7 +79,12 @@ export function testPostgraphile(example: () => InstalledExample): void {
       await program.started()
 
       // A statement counts as a write until Tidemark has looked up its names.
-      for (let round = 0; round < 5; round++) await clientOf(program, 'public').list()
+      async function isOffloaded() {
+        await clientOf(program, 'public').list()
+        const { all, onReplicas } = await program.takeReads()
+        return onReplicas === all
+      }
+      if (variant === 'sessions') await expect.poll(isOffloaded, { interval: 500 }).toBe(true)
       return program
     }
 

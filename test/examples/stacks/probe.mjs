@@ -2,11 +2,11 @@
 import { subscribe } from 'node:diagnostics_channel'
 import { Server } from 'node:http'
 
-// Answers each message with the reads since the previous one.
+// Answers each message with the reads since the previous one. In a dry run, `onReplicas` is the prediction.
 let reads = { all: 0, onReplicas: 0 }
-subscribe('tidemark:read', ({ rung }) => {
+subscribe('tidemark:read', ({ rung, reason }) => {
   reads.all++
-  if (rung === 'replica' || rung === 'wait') reads.onReplicas++
+  if (rung === 'replica' || rung === 'wait' || reason === 'replicas-off') reads.onReplicas++
 })
 process.on('message', () => {
   process.send(reads)
