@@ -14,6 +14,7 @@ const require = createRequire(import.meta.url)
 const ON_PRIMARY = [{ node: 'primary' }]
 /** It also limits each login, so it must suffice on a busy machine. */
 const ACQUIRE_MS = 3_000
+const SET_TENANT = { postgres: 'SET search_path = ann, public', mysql: "SET @tenant = 'ann'" }
 
 type Done = (error?: unknown) => void
 type Connection = { query(text: string, done: Done): void }
@@ -137,6 +138,40 @@ describeEachEngine('tidemark/knex', servers => {
       expect(await orm('notes').where({ id })).toEqual([])
     })
 
+    test("a listener's statement that gets no connection fails the query, which no replica serves without it", async () => {
+      const { orm, db } = await attached({ pool: { min: 0, max: 2 }, acquireConnectionTimeout: ACQUIRE_MS })
+      const free = await occupy(orm, 2)
+      const onFail = vi.fn()
+      orm.client.pool.on('acquireFail', onFail)
+      orm.client.pool.on('acquireSuccess', (_: number, client: pg.Client) => void client.query(SET_TENANT[engine]))
+
+      await expect(inSession(db, () => orm('here'))).rejects.toThrow(knex.KnexTimeoutError)
+
+      expect(onFail).toHaveBeenCalledOnce()
+      await free()
+      expect(orm.client.pool.numUsed()).toBe(0)
+    })
+
+    test('listeners of createSuccess may throw or wait for Knex, and a reset counts as no new connection', async () => {
+      const orm = create({ pool: { min: 1, max: 1 } })
+      await orm('here')
+      const warn = vi.fn()
+      let created = 0
+      orm.client.pool.on('createSuccess', () => created++)
+      orm.client.pool.on('createSuccess', () => JSON.parse('a bug'))
+      orm.client.pool.on('createSuccess', async () => void (await orm.raw(sql.leaveState)))
+      const db = await attach(orm, servers.options({ logger: { warn } }))
+      await expectOnReplica(db, () => orm('here'))
+      const before = created
+
+      await orm.raw(sql.leaveState)
+      await orm('here')
+
+      expect(before).toBeGreaterThan(1)
+      expect(created).toBe(before)
+      expect(warn).not.toHaveBeenCalledWith(expect.stringContaining('attach()'))
+    })
+
     test('options of attach() override the configuration', async () => {
       const pool = isPostgres ? { max: 3 } : { connectionLimit: 3 }
       const connection = { ...servers.login(), database: 'missing' }
@@ -220,6 +255,25 @@ describeEachEngine('tidemark/knex', servers => {
         for await (const _ of orm.raw(many).stream()) break
       })
 
+      expect(await orm('here')).toEqual(ON_PRIMARY)
+    })
+
+    test('a stream that is cancelled before it begins frees its connection', async () => {
+      const { orm, db } = await attached({ pool: { min: 0, max: 1 } })
+      const cancel = (on: Knex) => once(on('here').stream().destroy(), 'close')
+      const cancelEach = async () => {
+        await cancel(orm)
+        await orm.transaction(cancel)
+
+        const free = await occupy(orm, 1)
+        await cancel(orm)
+        await free()
+      }
+
+      await cancelEach()
+      await inSession(db, cancelEach)
+
+      await expect.poll(() => orm.client.pool.numUsed()).toBe(0)
       expect(await orm('here')).toEqual(ON_PRIMARY)
     })
 

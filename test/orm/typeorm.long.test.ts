@@ -64,6 +64,17 @@ describeEachEngine('tidemark/typeorm', servers => {
     if (isPostgres) await expectOnReplica(db, () => onRunner(source.createQueryRunner(), readOnly))
   })
 
+  test('a stream that is cancelled before it begins frees its connection', async () => {
+    const { source, db } = await attached({ poolSize: 1 })
+    const cancel = () => onRunner(source.createQueryRunner('slave'), async runner => void (await runner.stream(WHERE)).destroy())
+
+    await cancel()
+    await inSession(db, cancel)
+
+    expect(await source.query(WHERE)).toEqual(ON_PRIMARY)
+    await expectOnReplica(db, () => source.query(WHERE))
+  })
+
   test("the mode 'master' reads from the primary, and so does save()", async () => {
     const { source, db } = await attached({ poolSize: 1 })
     await expectOnReplica(db, () => source.query(WHERE))

@@ -9,6 +9,8 @@
  * **What is sound.** The primary gets one connection more than `max`, and the clients of each of the ORM's pools hold at most
  * `max` of them, as they did before. So the clients of one pool always leave a connection for those of the other. A routed
  * statement needs no share, because it releases its connection without waiting for the application.
+ *
+ * With `deferBegin`, the write pool's transactions can fill a replica's pool too. Only then does a replica get a spare connection.
  */
 import type { Node } from '../node/node.js'
 import type { Clock } from '../support/clock.js'
@@ -32,7 +34,7 @@ export class PoolShares {
 
   /** How many connections the pool may open beyond {@link max}. */
   get spareCount(): number {
-    return this.#node.role === 'replica' ? 0 : 1
+    return this.#node.role !== 'replica' || this.isFull('write') ? 1 : 0
   }
 
   get waitingCount(): number {
@@ -41,7 +43,7 @@ export class PoolShares {
 
   /** Whether a request must {@link join} before it takes a connection. */
   appliesTo(share: Share | undefined): share is Share {
-    return share !== undefined && this.spareCount > 0
+    return share === 'write' || (share === 'read' && this.#node.role !== 'replica')
   }
 
   isFull(share: Share | undefined): boolean {

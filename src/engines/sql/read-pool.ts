@@ -26,3 +26,25 @@ export function checkOutToRead<T>(pool: object, checkOut: () => T): T {
     Reflect.set(pool, SHARE, undefined)
   }
 }
+
+interface Client {
+  readonly inTransaction: boolean
+  readonly isReleased: boolean
+}
+
+/**
+ * The clients of a pool of size 1, whose callers run in order. A caller need not wait for a transaction from the ORM's other pool,
+ * because that transaction may be waiting for the caller.
+ */
+export class OrderedClients {
+  readonly #shares = new Map<Client, Share>()
+
+  add(client: Client, share: Share): void {
+    this.#shares.set(client, share)
+  }
+
+  mayOvertake(share: Share): boolean {
+    for (const client of this.#shares.keys()) if (client.isReleased) this.#shares.delete(client)
+    return [...this.#shares].some(([client, own]) => own !== share && client.inTransaction)
+  }
+}

@@ -1,8 +1,11 @@
 /** A database that stands in for an ORM's pool: it opens, lends connections, counts them, and closes as that pool would. */
+
 import type { OperatorLog } from '../../core/events/operator-log.js'
 import { markConnectError } from '../../core/execution/connect-errors.js'
+import type { Share } from '../../core/fairness/pool-shares.js'
 import { ConfigurationError } from '../../core/support/errors.js'
 import { whenStarted } from '../../engines/sql/database.js'
+import { checkOutToRead } from '../../engines/sql/read-pool.js'
 import { type ConnectFailure, connectFailureOf } from './connect-failure.js'
 import { Lifecycle, type ReadSettings } from './lifecycle.js'
 import type { AttachedDatabase, AttachOptions } from './options.js'
@@ -92,15 +95,17 @@ export class Attachment {
   }
 
   /** Resolves to a new object each time. A stream of Knex releases twice, and must not release the connection's next user. */
-  async acquire(): Promise<Connection> {
+  async acquire(share: Share = 'write'): Promise<Connection> {
     if (this.isDraining) throw new Error('Unable to acquire a connection: the pool is closed')
 
     this.#acquiring++
     try {
       const reopening = this.#lifecycle.whenCurrent()
       if (reopening !== undefined) await reopening
+      this.#lifecycle.applyNewHooks()
 
-      const connection = await this.#engine.checkOut(this.db.pool)
+      const checkOut = () => this.#engine.checkOut(this.db.pool)
+      const connection = await (share === 'read' ? checkOutToRead(this.db.pool as object, checkOut) : checkOut())
       const lent = this.#lentBefore.has(connection) ? new Proxy(connection, {}) : connection
       this.#lentBefore.add(connection)
       this.#lent.set(lent, connection)
@@ -117,10 +122,29 @@ export class Attachment {
   /** As {@link acquire}, for a single read: see `OrmEngine.defer`. */
   acquireDeferred(): Connection | undefined {
     if (this.isDraining || this.#lifecycle.isReopening) return undefined
+    this.#lifecycle.applyNewHooks()
 
     const connection = this.#engine.defer?.(this.db.pool)
     if (connection !== undefined) this.#lent.set(connection, connection)
     return connection
+  }
+
+  /**
+   * Waits for the statements that listeners have sent on a new checkout. If one got no connection, this releases the checkout and
+   * rejects, as a plain pool would have. Otherwise a replica could serve the ORM's query without the listener's tenant.
+   */
+  async finishCheckout(lent: Connection): Promise<void> {
+    const checkout = this.#engine.checkoutOf(this.#lent.get(lent) ?? lent)
+    await checkout?.settled
+
+    const error = checkout?.connectError
+    if (error === undefined) return
+    this.release(lent, true)
+    throw error
+  }
+
+  isLent(connection: Connection): boolean {
+    return this.#lent.has(connection)
   }
 
   /** Returns false for a connection that was released before, or is from the ORM's own pool. */

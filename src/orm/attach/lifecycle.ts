@@ -15,6 +15,8 @@ export class Lifecycle {
   readonly #engine: OrmEngine
   #settings: OrmSettings
   #options: AttachOptions
+  /** The hooks that have run on every connection in the pools. */
+  #setUpHooks: readonly unknown[] | undefined
   /** A reopening whose settings have not been applied yet. A later one, or `close()`, replaces it. */
   #pending: { readonly read: ReadSettings; readonly isChanged: boolean; applying?: Promise<void> | undefined } | undefined
 
@@ -24,6 +26,7 @@ export class Lifecycle {
     this.#engine = engine
     this.#settings = settings
     this.#options = options
+    this.#setUpHooks = settings.setUpHooks?.()
   }
 
   /** The application may also have called `db.close()` itself. */
@@ -87,10 +90,25 @@ export class Lifecycle {
     })
   }
 
+  /**
+   * An ORM connects at its first query, so a hook from before that reaches every connection. But `attach()` has connected
+   * already, and those connections would lack the hook's role or schema.
+   */
+  applyNewHooks(): void {
+    const hooks = this.#settings.setUpHooks?.()
+    const hasNew = hooks?.some(hook => !this.#setUpHooks?.includes(hook))
+    this.#setUpHooks = hooks
+    if (!hasNew) return
+
+    const { nodes } = this.db.partsForAdapter().core
+    for (const node of nodes as readonly unknown[] as { replaceConnections(): void }[]) node.replaceConnections()
+  }
+
   #restart(settings: OrmSettings, options: AttachOptions): void {
     this.#engine.reopen(this.db, settings, options)
     this.#settings = settings
     this.#options = options
+    this.#setUpHooks = settings.setUpHooks?.()
   }
 }
 

@@ -1,5 +1,6 @@
 import { isObject } from '../../core/support/describe-value.js'
 import { ConfigurationError } from '../../core/support/errors.js'
+import { REPLACES_READ_POOL } from '../../engines/sql/read-pool.js'
 import type { AttachOptions } from './options.js'
 import type { DriverOptions, OrmSettings } from './orm-engine.js'
 
@@ -22,7 +23,7 @@ export function mergedConfig(settings: OrmSettings, limits: DriverOptions, optio
     ...(settings.limits && { connectTimeoutMs: settings.limits.acquireMs }),
     ...pick(options),
     ...(!listsAllServers && withOrmAddresses(options, servers)),
-    pool: { ...shared, ...overrides },
+    pool: { ...shared, ...overrides, ...(settings.replicas.length > 0 && { [REPLACES_READ_POOL]: true }) },
   }
 }
 

@@ -45,6 +45,7 @@ export function ormEngine(driver: Driver): OrmEngine {
         ;(pool as Pool).getConnection((error, connection) => (error ? reject(error) : resolve(connection)))
       }),
     release: (connection, discard) => (connection as RoutedConnection)[discard ? 'destroy' : 'release'](),
+    checkoutOf: connection => (connection as RoutedConnection).checkout,
     cancel: connection => (connection as RoutedConnection).checkout.cancel(false),
     isTimeout: error => error instanceof PoolError && error.code === 'POOL_TIMEOUT',
   }

@@ -27,6 +27,8 @@ export interface OrmSettings {
   readonly limits: PoolLimits | undefined
   /** Does what the ORM does with each new connection. Also called after each reset. `undefined`: it does nothing. */
   readonly setUp: ((connection: Connection) => Promise<void>) | undefined
+  /** The hooks that `setUp` would now apply, if the application can add more. Without any, a reset need not call `setUp`. */
+  setUpHooks?(): readonly unknown[]
 }
 
 export interface OrmEngine {
@@ -40,6 +42,8 @@ export interface OrmEngine {
   /** A cheaper stand-in for {@link checkOut}, if the ORM will send one read. `undefined`: there is none now. */
   defer?(pool: unknown): Connection | undefined
   release(connection: Connection, discard: boolean): void
+  /** The state of a connection from {@link checkOut}. */
+  checkoutOf(connection: Connection): { readonly settled: Promise<unknown>; readonly connectError: unknown } | undefined
   /** Cancels the running statement, on whichever server it runs. Needs no connection of the pool. */
   cancel(connection: Connection): Promise<void>
   /** Whether the error of a failed connect means that the time was up. */

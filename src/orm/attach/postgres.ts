@@ -1,5 +1,6 @@
 import type pg from 'pg'
 import type { TidemarkConfig } from '../../engines/postgres/config.js'
+import { IS_EMPTY } from '../../engines/postgres/connections/set-up.js'
 import { Tidemark } from '../../engines/postgres/database.js'
 import { checkDriver } from '../../engines/postgres/driver/check-driver.js'
 import { copyOf, withUser } from '../../engines/postgres/driver/client-config.js'
@@ -31,6 +32,7 @@ export function ormEngine(driver: Driver): OrmEngine {
     checkOut: pool => (pool as pg.Pool).connect(),
     defer: pool => (pool as DeferringPool)[DEFER_CLIENT](),
     release: (client, discard) => (client as pg.PoolClient).release(discard),
+    checkoutOf,
     async cancel(lent) {
       const client = lent instanceof DeferredClient ? lent.client : lent
       return client && checkoutOf(client)?.cancel(false)
@@ -63,5 +65,6 @@ function configOf(settings: OrmSettings, options: AttachOptions): TidemarkConfig
     await setUp(client)
     await config.pool?.onConnect?.(client)
   }
-  return { ...config, pool: { ...config.pool, onConnect } }
+  const isEmpty = () => config.pool?.onConnect === undefined && settings.setUpHooks?.().length === 0
+  return { ...config, pool: { ...config.pool, onConnect: Object.assign(onConnect, { [IS_EMPTY]: isEmpty }) } }
 }

@@ -21,7 +21,7 @@ export function attachClient(client: KnexClient, pool: TarnPool, { attachment, e
     return Object.assign(Reflect.construct(timeout.constructor, [timeout.message]), { cause })
   }
   const redirect = (each: TarnPool) => {
-    redirectPool(each, attachment, toKnexError)
+    redirectPool(client, each, attachment, toKnexError)
     claim(each, attachment)
   }
 

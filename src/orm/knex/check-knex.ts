@@ -1,7 +1,8 @@
 import { ConfigurationError } from '../../core/support/errors.js'
 import { loadedModules } from '../../core/support/loaded-modules.js'
+import { ownersOf } from '../attach/original-methods.js'
 import { cannotCarryOver, checkMembers } from '../attach/refusal.js'
-import { type KnexClient, type KnexConfig, ownersOf, type TarnPool } from './internals.js'
+import type { KnexClient, KnexConfig, TarnPool } from './internals.js'
 
 const SUPPORTED = 'Knex 2.4 to 3.x'
 const SUPPORTED_VERSION = /^(2\.[45]|3)\./
@@ -35,6 +36,7 @@ export function checkKnex(orm: unknown): { readonly client: KnexClient; readonly
 
   checkMembers(client, ['runner', 'query', 'stream', 'transaction', 'cancelQuery', 'acquireConnection'], SUPPORTED)
   checkMembers(pool, ['min', 'max', 'acquireTimeoutMillis', 'idleTimeoutMillis', 'pendingAcquires'], SUPPORTED)
+  checkMembers(pool, ['used', 'emitter', 'eventId', '_executeEventHandlers'], SUPPORTED)
   return { client, pool }
 }
 

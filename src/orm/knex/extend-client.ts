@@ -38,8 +38,16 @@ export function extendClient(
     }
 
     override stream(connection: KnexConnection, statement: object, stream: Transform, options: unknown) {
+      // Knex would wait forever for the end of a stream that has closed during the checkout, and keep the connection.
+      if (stream.destroyed) return Promise.resolve()
+
       extendStream(stream, toKnexError)
       return super.stream(connection, statement, stream, options)
+    }
+
+    /** Knex 2 calls this without a connection for a stream that closes during the checkout, and would end the process. */
+    override releaseConnection(connection: KnexConnection | undefined) {
+      return connection === undefined ? Promise.resolve() : super.releaseConnection(connection)
     }
 
     override async cancelQuery(connection: KnexConnection) {

@@ -26,7 +26,7 @@ export type { AttachedDatabase, AttachOptions }
  * const db = await attach(orm, { replicas: ['postgres://app@db-2/app'], secret: process.env.TIDEMARK_SECRET })
  * ```
  *
- * The primary, the driver's options, the pool's limits, `searchPath` and `afterCreate` come from Knex's configuration.
+ * The primary, the driver's options, the pool's limits, `searchPath`, `afterCreate` and the pool's listeners come from Knex.
  * `orm.destroy()` closes the database, and `orm.initialize()` reopens it. In AdonisJS, pass Lucid's `db` service as `orm`.
  * If Bluebird is loaded, the first session turns on its `asyncHooks`.
  *

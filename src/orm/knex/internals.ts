@@ -27,7 +27,11 @@ export interface KnexRunner {
   query(query: { readonly timeout?: number }): Promise<unknown>
 }
 
+export type PoolListener = (...args: unknown[]) => unknown
+
 export interface TarnPool {
+  readonly emitter: { listeners(event: string): PoolListener[]; listenerCount(event: string): number }
+  eventId: number
   readonly min: number
   readonly max: number
   readonly acquireTimeoutMillis: number
@@ -35,10 +39,12 @@ export interface TarnPool {
   readonly idleTimeoutMillis: number
   destroyed: boolean
   free: unknown[]
+  readonly used: readonly { readonly resource: unknown }[]
   readonly pendingAcquires: readonly { readonly promise: Promise<unknown> }[]
   acquire(): { readonly promise: Promise<KnexConnection> }
   release(connection: KnexConnection): boolean
   destroy(): Promise<unknown>
+  _executeEventHandlers(event: string, ...args: unknown[]): void
 }
 
 export type TransactionBody = (transaction: { isCompleted(): boolean }) => unknown
@@ -57,6 +63,7 @@ export interface KnexClient {
   readonly driverName: string
   readonly driver: unknown
   readonly pool: TarnPool | undefined
+  readonly logger: { warn(message: string): void }
   readonly transacting?: boolean
   readonly searchPath?: unknown
   readonly config: KnexConfig
@@ -71,18 +78,10 @@ export interface KnexClient {
   setSchemaSearchPath?(connection: Connection): Promise<unknown>
   initializePool(config?: KnexConfig): void
   acquireConnection(): Promise<KnexConnection>
+  releaseConnection(connection: KnexConnection): Promise<unknown>
   cancelQuery(connection: KnexConnection): Promise<unknown>
   query(connection: KnexConnection, query: string | object): Promise<unknown>
   stream(connection: KnexConnection, query: object, stream: Transform, options: unknown): Promise<unknown>
   runner(builder: unknown): KnexRunner
   transaction(body: TransactionBody, ...others: unknown[]): unknown
-}
-
-/** The object and those of its prototypes that define `method` themselves. The most basic one is last. */
-export function ownersOf<T extends object>(object: T, method: string): T[] {
-  const owners: T[] = []
-  for (let owner = object; owner !== null; owner = Object.getPrototypeOf(owner)) {
-    if (Object.hasOwn(owner, method)) owners.push(owner)
-  }
-  return owners
 }

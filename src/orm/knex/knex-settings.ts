@@ -4,6 +4,7 @@ import type { Connection, DriverOptions, OrmEngine, OrmSettings } from '../attac
 import { timerMs } from '../attach/timer-ms.js'
 import type { KnexClient, KnexConfig, TarnPool } from './internals.js'
 import { lucidsOptions } from './lucid.js'
+import { emitCreated, setUpListenersOf } from './pool-events.js'
 
 /** The limits come from the pool and not from the configuration, so they include Knex's defaults. */
 export async function knexSettings(
@@ -19,7 +20,10 @@ export async function knexSettings(
   const setUp = async (connection: Connection) => {
     if (client.searchPath) await client.setSchemaSearchPath?.(connection)
     if (afterCreate) await promisify(afterCreate)(connection)
+    // These settings may outlive `pool`, if Knex is initialized again.
+    await emitCreated(client, client.pool ?? pool, connection)
   }
+  const configuredHooks = [client.searchPath, afterCreate].filter(Boolean)
 
   return {
     primary: await withCurrentLogin('the connection function', hasProvider, () => currentOptions(client, engine)),
@@ -32,7 +36,8 @@ export async function knexSettings(
       idleMs: timerMs(pool.idleTimeoutMillis),
       lifetimeMs: hasLifetime ? maxConnectionLifetimeMillis : undefined,
     },
-    setUp: client.searchPath || afterCreate ? setUp : undefined,
+    setUp,
+    setUpHooks: () => configuredHooks.concat(setUpListenersOf(client.pool)),
   }
 }
 

@@ -1,8 +1,10 @@
 import { EventEmitter } from 'node:events'
 import type { Attachment } from '../attach/attachment.js'
-import type { KnexConnection, TarnPool } from './internals.js'
+import { watchHooks } from '../attach/ignored-hooks.js'
+import type { KnexClient, KnexConnection, TarnPool } from './internals.js'
+import { ignoredHooksOf } from './knex-hooks.js'
+import { emitWith, newUid } from './pool-events.js'
 
-let checkouts = 0
 /** Knex passes no argument to `acquire`, but reaches it synchronously. */
 let deferringPool: TarnPool | undefined
 
@@ -20,28 +22,51 @@ export function whileDeferring<T>(pool: TarnPool | undefined, acquiring: () => T
  * Makes Knex's pool lend Tidemark's connections. The object stays, because copies from `withUserParams()` share it. Its
  * own connections close when the queries that have already asked for one are done.
  */
-export function redirectPool(pool: TarnPool, attachment: Attachment, toKnexError: (error: unknown) => unknown): void {
+export function redirectPool(
+  client: KnexClient,
+  pool: TarnPool,
+  attachment: Attachment,
+  toKnexError: (error: unknown) => unknown,
+): void {
+  const checkHooks = watchHooks(ignoredHooksOf(client, pool), attachment)
   const releaseOwn = pool.release.bind(pool)
   const destroyOwn = pool.destroy.bind(pool)
   const ownClosed = Promise.allSettled(pool.pendingAcquires.map(({ promise }) => promise)).then(() => closeConnections(pool))
 
   async function acquire(): Promise<KnexConnection> {
-    const mayDefer = deferringPool === pool && pool.acquire === methods.acquire && pool.release === methods.release
+    const isPatched = pool.acquire !== methods.acquire || pool.release !== methods.release
+    const isWatched = pool.emitter.listenerCount('acquireSuccess') + pool.emitter.listenerCount('release') > 0
+    const mayDefer = deferringPool === pool && !isPatched && !isWatched
     deferringPool = undefined
+    checkHooks()
 
+    const id = pool.eventId++
+    pool._executeEventHandlers('acquireRequest', id)
     try {
       const connection: KnexConnection = (mayDefer && attachment.acquireDeferred()) || (await attachment.acquire())
-      connection.__knexUid ??= `__knexUid-tidemark-${++checkouts}`
+      connection.__knexUid ??= newUid()
+
+      emitWith(client, 'acquireSuccess', connection, id)
+      if (isWatched) await attachment.finishCheckout(connection)
       return connection
-    } catch (error) {
-      throw toKnexError(error)
+    } catch (cause) {
+      const error = toKnexError(cause)
+      pool._executeEventHandlers('acquireFail', id, error)
+      throw error
     }
+  }
+
+  function release(connection: KnexConnection): boolean {
+    // A stream releases twice, and a listener could not use the connection the second time.
+    if (!attachment.isLent(connection)) return pool.used.some(({ resource }) => resource === connection) && releaseOwn(connection)
+
+    emitWith(client, 'release', connection)
+    return attachment.release(connection, Boolean(connection.__knex__disposed))
   }
 
   const methods = {
     acquire: () => ({ promise: acquire() }),
-    release: (connection: KnexConnection) =>
-      attachment.release(connection, Boolean(connection.__knex__disposed)) || releaseOwn(connection),
+    release,
     async destroy() {
       await attachment.closeAfter(Promise.all([ownClosed, attachment.drain()]))
       return destroyOwn()

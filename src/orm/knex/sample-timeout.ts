@@ -1,4 +1,5 @@
-import { type KnexClient, ownersOf, type TarnPool } from './internals.js'
+import { ownersOf } from '../attach/original-methods.js'
+import type { KnexClient, TarnPool } from './internals.js'
 
 /**
  * Returns a `KnexTimeoutError` of the client's own copy of Knex, by letting it wait for a full pool without connections.

@@ -3,11 +3,12 @@
  * and only Knex's own code will see the connection. Libraries for tenants and row-level security patch the methods below, before
  * or after `attach()`, and may use any member of the driver's client.
  */
-import { type KnexClient, type KnexRunner, ownersOf } from './internals.js'
+import { isDefinedIn, ownersOf } from '../attach/original-methods.js'
+import type { KnexClient, KnexRunner } from './internals.js'
 
-const CLIENT_METHODS = ['acquireConnection', 'releaseConnection', '_query']
+const CLIENT_METHODS = ['acquireConnection', '_query']
 /** The adapter overrides these itself. */
-const EXTENDED_METHODS = ['runner', 'query'] as const
+const EXTENDED_METHODS = ['runner', 'query', 'releaseConnection'] as const
 const RUNNER_METHODS = ['run', 'ensureConnection', 'query']
 
 const READ_METHODS = new Set<unknown>(['select', 'first', 'pluck'])
@@ -20,7 +21,7 @@ const verdicts = new WeakMap<object, boolean>()
 /** Returns the test for a new runner. `extended` is the prototype of the adapter's subclass, which nobody has patched yet. */
 export function singleReadTest(extended: KnexClient): (runner: KnexRunner) => boolean {
   const dialect: KnexClient = Object.getPrototypeOf(extended)
-  const own = { runner: extended.runner, query: extended.query }
+  const own = { runner: extended.runner, query: extended.query, releaseConnection: extended.releaseConnection }
 
   return runner =>
     isSingleRead(runner) &&
@@ -34,22 +35,14 @@ function isSingleRead({ client, builder }: KnexRunner): boolean {
   return builder.isRawInstance ? READ_TEXT.test(String(builder.sql)) : READ_METHODS.has(builder._method)
 }
 
-/**
- * A patch of the prototype before `attach()` leaves no original to compare with. But a class keeps its source text, which
- * contains that of its own methods.
- */
 function isUnpatched(object: object, name: string): boolean {
   const method = Reflect.get(object, name)
   if (typeof method !== 'function') return false
 
   let verdict = verdicts.get(method)
   if (verdict === undefined) {
-    const base = ownersOf(object, name).at(-1)
-    verdict = base !== undefined && sourceOf(base.constructor).includes(sourceOf(method))
+    verdict = isDefinedIn(ownersOf(object, name).slice(-1), method)
     verdicts.set(method, verdict)
   }
   return verdict
 }
-
-/** A wrapper may have a `toString` that shows the wrapped function. */
-const sourceOf = (code: unknown) => Function.prototype.toString.call(code)

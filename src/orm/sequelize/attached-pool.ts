@@ -1,9 +1,11 @@
 import type { EventEmitter } from 'node:events'
 import type { Attachment } from '../attach/attachment.js'
 import { hintPrimary } from '../attach/hint-primary.js'
+import { laterPatchesOf, watchHooks } from '../attach/ignored-hooks.js'
 import { wrapMethod } from '../attach/wrap-method.js'
 import { connectionError } from './connection-error.js'
 import { type Pool, primaryPoolOf, type Sequelize, type SequelizeConnection } from './internals.js'
+import { ignoredHooksOf, POOL_METHODS } from './sequelize-hooks.js'
 
 /** Takes the place of Sequelize's pool. That one closes when the queries that have already asked it for a connection are done. */
 export class AttachedPool implements Pool {
@@ -16,6 +18,7 @@ export class AttachedPool implements Pool {
   readonly #attachment: Attachment
   readonly #own: Pool
   readonly #ownClosed: Promise<unknown>
+  readonly #checkHooks: () => void
   readonly #cleanups = new WeakMap<SequelizeConnection, () => void>()
 
   constructor(sequelize: Sequelize, attachment: Attachment) {
@@ -27,10 +30,16 @@ export class AttachedPool implements Pool {
     this.#attachment = attachment
     if (manager.config.replication) Object.defineProperties(this, { read: { value: this }, write: { value: this } })
 
+    const earlierPools = [...new Set([manager.pool, ...ownPoolsOf(manager.pool)])]
+    const ignored = ignoredHooksOf(sequelize, earlierPools)
+
     this.#own = manager.pool
     const closing = ownPoolsOf(manager.pool).map(pool => pool.drain().then(() => pool.destroyAllNow()))
     this.#ownClosed = Promise.allSettled(closing)
     for (const pool of ownPoolsOf(manager.pool)) this.#answerFor(pool, pool === manager.pool.write)
+
+    const laterPatches = earlierPools.flatMap(pool => laterPatchesOf("Sequelize's pool", pool, POOL_METHODS))
+    this.#checkHooks = watchHooks([...ignored, ...laterPatches], attachment)
   }
 
   get size(): number {
@@ -51,7 +60,9 @@ export class AttachedPool implements Pool {
 
   /** `type` is that of the query, and `undefined` for a transaction that may write. */
   async acquire(type?: string, useMaster?: boolean): Promise<SequelizeConnection> {
-    const connection = await this.#attachment.acquire().catch(error => {
+    this.#checkHooks()
+    const isForReadPool = this.read !== undefined && type === 'SELECT' && !useMaster
+    const connection = await this.#attachment.acquire(isForReadPool ? 'read' : 'write').catch(error => {
       const failure = this.#attachment.connectFailureOf(error)
       throw failure ? connectionError(this.#sequelize, failure) : error
     })

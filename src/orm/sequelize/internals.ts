@@ -55,6 +55,7 @@ export interface Sequelize {
     readonly dialect: string
     readonly native?: boolean
     readonly pool?: { readonly validate?: unknown }
+    readonly hooks?: Readonly<Record<string, readonly unknown[]>>
     databaseVersion: string | 0
   }
   hasHook(name: string): boolean

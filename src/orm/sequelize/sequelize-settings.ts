@@ -31,6 +31,10 @@ export async function sequelizeSettings(sequelize: Sequelize, pool: ServerPool, 
       maxUses: Number.isFinite(pool.maxUsesPerResource) ? pool.maxUsesPerResource : undefined,
     },
     setUp,
+    setUpHooks() {
+      const { beforeConnect = [], afterConnect = [] } = sequelize.options.hooks ?? {}
+      return [...beforeConnect, manager.connect, ...afterConnect]
+    },
   }
 }
 

@@ -2,13 +2,17 @@
  * The application may have kept a pool that TypeORM made before `attach()`, or may listen to it. That object passes its calls
  * and listeners on to its successor. Leaving it open instead would double the connections, and no token would cover its writes.
  */
+
 import { EventEmitter } from 'node:events'
 import { setImmediate } from '../../core/support/timers.js'
+import type { IgnoredHook } from '../attach/ignored-hooks.js'
 import { wrapMethod } from '../attach/wrap-method.js'
 import type { OwnPool } from './internals.js'
 
 /** `once()` calls `on()`. */
 const LISTENER_METHODS = ['on', 'addListener', 'prependListener', 'off', 'removeListener', 'removeAllListeners'] as const
+
+const OWN_LISTENER = Symbol("Tidemark's listener")
 
 const handedOver = new WeakSet<EventEmitter>()
 
@@ -18,8 +22,17 @@ export function listeningPool<Pool extends EventEmitter>(own: Pool | undefined, 
 }
 
 /** A patch calls the driver's own method, so it cannot be moved. A tracer may have patched the successor too. */
-export function losesPatch({ pool, methods, successor }: OwnPool): boolean {
-  return methods.some(name => Object.hasOwn(pool, name) && !Object.hasOwn(successor(), name))
+export function lostPatchesOf({ pool, methods, successor }: OwnPool): string[] {
+  return methods.filter(name => Object.hasOwn(pool, name) && !Object.hasOwn(successor(), name))
+}
+
+/** A replica's listener may make its connection read-only, so it must not run on every server as the primary's do. */
+export function replicaListeners(events: readonly string[], pools: () => readonly EventEmitter[]): IgnoredHook[] {
+  return events.map(event => ({
+    name: `a listener of ${event} on a pool of TypeORM's replication.slaves`,
+    advice: "The listeners of the primary's pool run on every server",
+    isUsed: () => pools().some(pool => pool.listeners(event).some(listener => !(OWN_LISTENER in listener))),
+  }))
 }
 
 /** The pool's connections close once they are unused. Returns a function that closes them without waiting any longer. */
@@ -64,7 +77,7 @@ function endWhenUnused(own: OwnPool, successor: EventEmitter): () => Promise<voi
 
   // A pool passes a released connection to the next caller after the event. The successor must not get this listener.
   const check = () => setImmediate(() => own.mayEnd() && end())
-  EventEmitter.prototype.on.call(pool, 'release', check)
+  EventEmitter.prototype.on.call(pool, 'release', Object.assign(check, { [OWN_LISTENER]: true }))
   check()
   return end
 }

@@ -1,5 +1,7 @@
 /** The members of TypeORM that the adapter uses. TypeORM documents few of them, and is never imported, so that forks work. */
+
 import type { EventEmitter } from 'node:events'
+import type { IgnoredHook } from '../attach/ignored-hooks.js'
 import type { AttachedDatabase } from '../attach/options.js'
 import type { Connection, DriverOptions, OrmSettings } from '../attach/orm-engine.js'
 
@@ -67,6 +69,8 @@ export interface DriverAccess {
   readonly poolFields: readonly string[]
   /** Empty while the driver is not connected. */
   pools(): OwnPool[]
+  /** The hooks of `replication` that cannot run. Call it before the driver is redirected. */
+  ignoredHooks(): IgnoredHook[]
   /** The options that TypeORM would give its pool for one server. */
   optionsFor(credentials: Credentials): Promise<DriverOptions>
   setUp(): OrmSettings['setUp']

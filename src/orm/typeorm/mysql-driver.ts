@@ -1,10 +1,12 @@
 import { EventEmitter } from 'node:events'
 import type { Pool } from 'mysql2'
+import { checkOutToRead } from '../../engines/sql/read-pool.js'
+import { type IgnoredHook, PATCH_LATER } from '../attach/ignored-hooks.js'
 import type { AttachedDatabase } from '../attach/options.js'
 import type { DriverOptions } from '../attach/orm-engine.js'
 import { cannotCarryOver, checkMembers } from '../attach/refusal.js'
 import { wrapMethod } from '../attach/wrap-method.js'
-import { listeningPool } from './hand-over-pool.js'
+import { listeningPool, replicaListeners } from './hand-over-pool.js'
 import {
   type Credentials,
   type DataSource,
@@ -44,6 +46,7 @@ export function driverAccess(source: DataSource): DriverAccess {
       const ofCluster = Object.values(driver.poolCluster?._nodes ?? {}).map(({ pool }) => pool)
       return (driver.pool ? [driver.pool] : ofCluster).map(pool => ownPool(pool, driver))
     },
+    ignoredHooks: () => hooksOfCluster(driver),
     optionsFor: async credentials => driver.createConnectionOptions(driver.options, credentials),
     setUp: () => undefined,
     relayEvents: db => void POOL_MAKERS.set(db, pools(db, primaryPoolOf(driver))),
@@ -77,7 +80,10 @@ function clusterOf(pool: Pool): object {
   return Object.assign(new EventEmitter(), {
     add() {},
     of: () => pool,
-    getConnection: (...args: unknown[]) => pool.getConnection(args.at(-1) as never),
+    getConnection(...args: unknown[]) {
+      const checkOut = () => pool.getConnection(args.at(-1) as never)
+      return args[0] === 'SLAVE*' ? checkOutToRead(pool, checkOut) : checkOut()
+    },
     end: (done: () => void) => pool.end(done),
   })
 }
@@ -87,6 +93,20 @@ function acceptRoutedConnections(pool: Pool): void {
   wrapMethod(pool, 'releaseConnection', (releaseOwn, connection) =>
     'checkout' in connection ? connection.release() : releaseOwn(),
   )
+}
+
+function hooksOfCluster(driver: MysqlDriver): IgnoredHook[] {
+  const { poolCluster } = driver
+  if (poolCluster?._nodes === undefined) return []
+
+  const all = Object.values(poolCluster._nodes).map(({ pool }) => pool)
+  const ofReplicas = all.filter(pool => pool !== primaryPoolOf(driver))
+  const patch = {
+    name: "a patch of TypeORM's poolCluster.getConnection",
+    advice: PATCH_LATER,
+    isUsed: () => Object.hasOwn(poolCluster, 'getConnection'),
+  }
+  return [patch, ...replicaListeners(EVENTS, () => ofReplicas)]
 }
 
 function primaryPoolOf({ pool, poolCluster }: MysqlDriver): Pool | undefined {

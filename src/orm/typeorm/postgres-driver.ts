@@ -1,10 +1,11 @@
 import { EventEmitter } from 'node:events'
 import type pg from 'pg'
 import { emitConnect, ownListener } from '../../engines/postgres/connections/set-up.js'
+import { markAsReadPool } from '../../engines/sql/read-pool.js'
 import type { AttachedDatabase } from '../attach/options.js'
 import type { Connection, DriverOptions } from '../attach/orm-engine.js'
 import { cannotCarryOver } from '../attach/refusal.js'
-import { listeningPool } from './hand-over-pool.js'
+import { listeningPool, replicaListeners } from './hand-over-pool.js'
 import type { Credentials, DataSource, DataSourceOptions, Driver, DriverAccess, OwnPool } from './internals.js'
 
 interface PostgresDriver extends Driver {
@@ -38,6 +39,7 @@ export function driverAccess(source: DataSource): DriverAccess {
     module: postgres,
     poolFields: ['master', 'slaves'],
     pools: () => poolsOf(driver).map((pool, index) => ownPool(pool, () => poolsOf(driver)[index] ?? driver.master!)),
+    ignoredHooks: () => replicaListeners(['connect', 'remove'], () => driver.slaves ?? []),
     async optionsFor(credentials) {
       const recorder = await createWith(options => new RecordingPool(options), credentials)
       return (recorder as unknown as RecordingPool).options
@@ -46,9 +48,10 @@ export function driverAccess(source: DataSource): DriverAccess {
     relayEvents: db => void POOL_MAKERS.set(db, primaryPools(db, driver.master)),
     redirect(db) {
       const createPrimaryPool = POOL_MAKERS.get(db)!
+      const createReadPool = () => markAsReadPool(db.partsForAdapter().createPool() as pg.Pool)
       driver.createPool = (options, credentials) => {
         const isPrimary = credentials === (options.replication?.master ?? options)
-        return createWith(isPrimary ? createPrimaryPool : db.partsForAdapter().createPool, credentials)
+        return createWith(isPrimary ? createPrimaryPool : createReadPool, credentials)
       }
       return () => {
         driver.createPool = createPool

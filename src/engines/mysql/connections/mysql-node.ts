@@ -6,6 +6,7 @@ import type { Cluster } from '../../../core/cluster/cluster.js'
 import { ConnectDeadlines } from '../../../core/cluster/connect-deadlines.js'
 import type { EngineNode, LatestAnswer } from '../../../core/execution/engine.js'
 import type { Caller } from '../../../core/fairness/fair-queue.js'
+import { PoolShares, type Share } from '../../../core/fairness/pool-shares.js'
 import { PoolTurns } from '../../../core/fairness/pool-turns.js'
 import type { Node } from '../../../core/node/node.js'
 import type { Observation } from '../../../core/position/timeline.js'
@@ -54,6 +55,7 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
   readonly #context: NodeContext
   readonly #observer: Observer
   readonly #connections: Connections
+  readonly #shares: PoolShares | undefined
   readonly #turns: PoolTurns<Lease>
   readonly #batch = new CheckBatch()
   /** The status flags of the application's connection that was handed out last. */
@@ -77,11 +79,14 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
     this.settings = new NodeSettings(clock, ofPrimary, () => this.#noteView('application', this.server?.db))
     const connections = this.#pool(spec.options)
     this.#connections = connections
+    this.#shares = spec.replacesReadPool ? new PoolShares(clock, node, connections.configuredLimit) : undefined
+    connections.spareCount = () => this.#shares?.spareCount ?? 0
     const waitMs = () => this.#waitMs
     this.#turns = new PoolTurns<Lease>(clock, {
       get timeoutMs() {
         return waitMs()
       },
+      shares: this.#shares,
       timedOut,
       hasFree: () => connections.hasFree,
       acquire: callback => connections.acquire(callback),
@@ -125,13 +130,13 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
     return this.#context.waitMs ?? (this.node.role === 'replica' ? this.spec.connectTimeoutMs : MAX_TIMER_MS)
   }
 
-  take(): Lease | undefined {
-    return this.#observer.isResting ? undefined : this.#connections.take()
+  take(_quick?: unknown, share?: Share): Lease | undefined {
+    return this.#observer.isResting || this.#shares?.appliesTo(share) ? undefined : this.#connections.take()
   }
 
   /** A read-only primary may have been replaced since the last poll. Its reads would then miss the successor's writes. */
-  acquired(_quick?: unknown, signal?: AbortSignal, caller?: Caller, leftMs?: number): Promise<Lease> {
-    const acquire = () => this.#acquired(signal, caller, leftMs)
+  acquired(_quick?: unknown, signal?: AbortSignal, caller?: Caller, leftMs?: number, share?: Share): Promise<Lease> {
+    const acquire = () => this.#acquired(signal, caller, leftMs, share)
     return this.#observer.isResting ? untilAborted(this.#queryRole(undefined), signal).then(acquire) : acquire()
   }
 
@@ -144,8 +149,8 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
       ),
   )
 
-  #acquired(signal: AbortSignal | undefined, caller: Caller | undefined, leftMs: number | undefined): Promise<Lease> {
-    if (!this.#connections.hasFree) {
+  #acquired(signal?: AbortSignal, caller?: Caller, leftMs?: number, share?: Share): Promise<Lease> {
+    if (!this.#connections.hasFree || this.#shares?.isFull(share)) {
       const { waitForConnections = true, queueLimit } = this.options
       if (!waitForConnections) return Promise.reject(new PoolError('POOL_CONNLIMIT', 'No connections available.'))
       if (queueLimit && this.#connections.queued + this.#turns.waitingCount >= queueLimit) {
@@ -153,7 +158,7 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
       }
       this.events.emit('enqueue')
     }
-    return this.#turns.acquire(signal, caller, leftMs)
+    return this.#turns.acquire(signal, caller, leftMs, share)
   }
 
   /** A connection for the token store. So a lock on the store's table takes no connection from the application. */
@@ -258,8 +263,14 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
     this.#connections.resetAll()
   }
 
+  /** @internal Gives none of the application's open connections to another user. */
+  replaceConnections(): void {
+    this.#connections.replaceAll()
+  }
+
   close(): Promise<void> {
     this.#closed ??= this.#connections.close().then(() => this.own.close())
+    this.#shares?.close()
     return this.#closed
   }
 

@@ -9,7 +9,7 @@ import { MAX_TIMER_MS } from '../../../core/support/kinds.js'
 import { type Callback, callBack } from '../../sql/callback.js'
 import type { PoolParts } from '../../sql/dialect.js'
 import { UNLOGGED } from '../../sql/logged-options.js'
-import { shareOf } from '../../sql/read-pool.js'
+import { OrderedClients, shareOf } from '../../sql/read-pool.js'
 import { optionsFor } from '../../sql/with-options/options-call.js'
 import { timedOut } from '../connections/connections.js'
 import type { MysqlNode } from '../connections/mysql-node.js'
@@ -73,6 +73,7 @@ export class RoutedPool extends EventEmitter {
   readonly template: Template
   readonly #options: RoutedPoolOptions
   readonly #holders = new Set<RoutedConnection>()
+  #ordered: OrderedClients | undefined
   #turns: FairQueue | undefined
   #ended: Promise<void> | undefined
 
@@ -181,8 +182,11 @@ export class RoutedPool extends EventEmitter {
     const { statements, scope, nodes } = this.#options
     if (this.#ended !== undefined) throw closed()
     const share = shareOf(this)
-    const turn = share === 'write' ? this.#turn() : undefined
+    if (this.config.connectionLimit === 1) this.#ordered ??= new OrderedClients()
+    const turn = this.#ordered?.mayOvertake(share) ? undefined : this.#turn()
     const connection = this.lazyConnection(turn && (await turn), share)
+    this.#ordered?.add(connection.checkout, share)
+
     try {
       const opening = statements.readyFor(scope())
       if (opening !== undefined) await opening

@@ -8,7 +8,7 @@ import { type Callback, callBack } from '../../sql/callback.js'
 import { inThisContext } from '../../sql/callers-context.js'
 import { runsAnywhere } from '../../sql/client-states/unconnected.js'
 import type { PoolParts } from '../../sql/dialect.js'
-import { shareOf } from '../../sql/read-pool.js'
+import { OrderedClients, shareOf } from '../../sql/read-pool.js'
 import { optionsFor } from '../../sql/with-options/options-call.js'
 import { type Loan, lendClient } from '../connections/lent-client.js'
 import type { PostgresNode } from '../connections/postgres-node.js'
@@ -35,6 +35,8 @@ export class PoolRequests {
   readonly #pool: pg.Pool
   readonly #connect: pg.Pool['connect']
   #oneAtATime: FairQueue | undefined
+  /** Set while callers keep their order. */
+  #ordered: OrderedClients | undefined
 
   constructor(options: RoutedPoolOptions, pool: pg.Pool) {
     this.#options = options
@@ -64,7 +66,9 @@ export class PoolRequests {
     const { statements, scope } = this.#options
     if (this.#pool.ending) throw poolEnded()
     const share = shareOf(this.#pool)
-    const leave = this.#keepsOrder && share === 'write' ? (this.#enterNow() ?? (await this.#waitForTurn())) : undefined
+    this.#ordered = this.#keepsOrder ? (this.#ordered ?? new OrderedClients()) : undefined
+    const takesTurn = this.#ordered !== undefined && !this.#ordered.mayOvertake(share)
+    const leave = takesTurn ? (this.#enterNow() ?? (await this.#waitForTurn())) : undefined
     try {
       const opening = statements.readyFor(scope())
       if (opening !== undefined) await opening
@@ -249,6 +253,7 @@ export class PoolRequests {
       this.#checkoutOptions(() => client, leave, share),
       this.primary.pool,
     )
+    this.#ordered?.add(RoutedClient.checkoutOf(client)!, share)
     this.#pool.emit('acquire', client as never)
     return client
   }
@@ -293,6 +298,7 @@ export class PoolRequests {
     loan = lendClient(connection, { query, release, end, setTypeParser, getTypeParser }, checkout)
     const { client } = loan
     lentCheckouts.set(client, checkout)
+    this.#ordered?.add(checkout, share)
     this.#pool.emit('acquire', client)
     return client
   }

@@ -1,0 +1,102 @@
+/** Emits the events of Knex's pool for Tidemark's connections. Applications set their role or tenant in the listeners. */
+import { EventEmitter } from 'node:events'
+import { systemClock } from '../../core/support/clock.js'
+import { settleWithin } from '../../core/support/settle-within.js'
+import { sourceOf } from '../attach/original-methods.js'
+import type { KnexClient, KnexConnection, PoolListener, TarnPool } from './internals.js'
+
+/** Knex waits for no listener, so one may itself wait for a query, which needs the connection that is being set up. */
+const MAX_SETUP_WAIT_MS = 1_000
+/** In the source of a function that may use more arguments than it declares. */
+const HIDDEN_PARAMETERS = /\.\.\.|\barguments\b|\[native code\]/
+
+/** The driver's connections that have had their `createSuccess`. */
+const created = new WeakSet<KnexConnection>()
+let lastUid = 0
+
+export const newUid = (): string => `__knexUid-tidemark-${++lastUid}`
+
+/** The listeners of `createSuccess` that can reach the connection. Only their work is undone by a reset. */
+export function setUpListenersOf(pool: TarnPool | undefined): PoolListener[] {
+  const listeners = pool?.emitter.listeners('createSuccess') ?? []
+  return listeners.filter(listener => listener.length > 1 || HIDDEN_PARAMETERS.test(sourceOf(listener)))
+}
+
+/** Call it for a new connection, and after each reset. Rejects if a listener does with an SQL error, as after a failed SET ROLE. */
+export async function emitCreated(client: KnexClient, pool: TarnPool, connection: KnexConnection): Promise<void> {
+  const setUps = setUpListenersOf(pool)
+  const others = pool.emitter.listeners('createSuccess').filter(listener => !setUps.includes(listener))
+  const isNew = !created.has(connection)
+  created.add(connection)
+  if (!isNew && setUps.length === 0) return
+
+  const id = pool.eventId++
+  pool._executeEventHandlers('createRequest', id)
+  if (isNew) for (const listener of others) void callListener(client, 'createSuccess', connection, () => listener(id))
+  if (setUps.length === 0) return
+
+  connection.__knexUid = newUid()
+  const calls = setUps.map(listener => callListener(client, 'createSuccess', connection, () => listener(id, connection)))
+  const ended = await settleWithin(systemClock, MAX_SETUP_WAIT_MS, () => Promise.all(calls))
+
+  const failure = 'value' in ended ? ended.value.find(isSqlError) : undefined
+  if (failure !== undefined) throw failure
+}
+
+/** For `acquireSuccess` and `release`, whose last argument is the connection. */
+export function emitWith(client: KnexClient, event: string, connection: KnexConnection, ...leading: unknown[]): void {
+  for (const listener of client.pool?.emitter.listeners(event) ?? []) {
+    void callListener(client, event, connection, () => listener(...leading, connection))
+  }
+}
+
+/** Resolves to the listener's error, if any, which Knex's logger also gets. */
+async function callListener(
+  { logger }: KnexClient,
+  event: string,
+  connection: KnexConnection,
+  call: () => unknown,
+): Promise<unknown> {
+  const warn = (error: unknown) => logger.warn(`a listener of ${event} on Knex's pool has failed: ${error}`)
+  try {
+    const result = catchingQueries(connection, warn, call)
+    // A query of mysql2 throws when it is awaited.
+    if (!(result instanceof EventEmitter)) await result
+    return undefined
+  } catch (error) {
+    warn(error)
+    return error
+  }
+}
+
+/**
+ * Few listeners handle the errors of their statements, because Knex gives them a working connection to the primary. Here, it may
+ * lead to a replica, or still have to be opened, and an unhandled error would end the process.
+ */
+function catchingQueries(connection: KnexConnection, onError: (error: unknown) => void, call: () => unknown): unknown {
+  const { query } = connection
+  const isInherited = !Object.hasOwn(connection, 'query')
+  let isCalling = true
+
+  const catching = (...args: unknown[]) => {
+    const sent = query.apply(connection, args)
+    if (isCalling && sent instanceof Promise) sent.catch(onError)
+    if (isCalling && sent instanceof EventEmitter) sent.on('error', onError)
+    return sent
+  }
+
+  connection.query = catching
+  try {
+    return call()
+  } finally {
+    isCalling = false
+    // The listener may have patched the method too.
+    if (connection.query === catching && isInherited) Reflect.deleteProperty(connection, 'query')
+    else if (connection.query === catching) connection.query = query
+  }
+}
+
+/** The fields are those of `pg` and `mysql2`. */
+function isSqlError(error: unknown): boolean {
+  return error instanceof Error && ('severity' in error || 'sqlState' in error)
+}

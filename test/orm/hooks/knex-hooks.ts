@@ -1,0 +1,61 @@
+import knex, { type Knex } from 'knex'
+import type { Connection } from '../../../src/orm/attach/orm-engine.js'
+import { attach } from '../../../src/orm/knex/index.js'
+import type { Servers } from '../servers.js'
+import { always, type Hook, type HookTable, onArgument, onEvent, onResult, patch, type Use } from './hook-table.js'
+
+const onPool = (event: string) => onEvent('client.pool', event)
+
+function patchAcquire(orm: Knex, use: Use): void {
+  patch(orm, 'client.pool.acquire', acquire => {
+    const pending: { promise: Promise<Connection> } = acquire()
+    return { promise: pending.promise.then(connection => use(connection).then(() => connection)) }
+  })
+}
+
+const HOOKS: Hook<Knex>[] = [
+  {
+    name: 'option pool.afterCreate',
+    before: 'sets up',
+    config: use => ({ pool: { afterCreate: (connection: Connection, done: () => void) => use(connection).then(() => done()) } }),
+  },
+  { name: 'option pool.validate', before: 'refused', config: use => ({ pool: { validate: use } }) },
+
+  { ...onPool('createSuccess'), ...always('sets up') },
+  { ...onPool('acquireSuccess'), ...always('sets tenant') },
+  ...['createRequest', 'createSuccess', 'acquireRequest', 'acquireSuccess', 'release'].map(event => ({
+    ...onPool(event),
+    ...always('runs'),
+  })),
+  ...['destroyRequest', 'destroySuccess'].map(event => ({ ...onPool(event), ...always('logged') })),
+
+  { name: 'client.pool.acquire', add: patchAcquire, before: 'logged', after: 'sets tenant' },
+  { ...onArgument('client.pool.release'), before: 'logged', after: 'runs' },
+  { ...onResult('client.pool.creator'), ...always('logged') },
+  { ...onArgument('client.pool.validate'), ...always('logged') },
+  { ...onArgument('client.pool.destroyer'), ...always('logged') },
+
+  { ...onResult('client.acquireConnection'), ...always('sets tenant') },
+  { ...onArgument('client.query'), ...always('sets tenant') },
+  { ...onArgument('client._query'), ...always('sets tenant') },
+  { ...onArgument('client.releaseConnection'), ...always('runs') },
+  { ...onResult('client.acquireRawConnection'), before: 'refused', after: 'logged' },
+  { ...onArgument('client.validateConnection'), ...always('logged') },
+  { ...onArgument('client.destroyRawConnection'), ...always('logged') },
+]
+
+const OF_POSTGRES: Hook<Knex>[] = [
+  { ...onResult('client._acquireOnlyConnection'), ...always('logged') },
+  { ...onArgument('client.setSchemaSearchPath'), ...always('logged') },
+  { ...onResult('client.constructor.prototype.acquireRawConnection'), before: 'logged' },
+]
+
+export function knexHooks({ engine, login }: Servers): HookTable<Knex> {
+  return {
+    hooks: engine === 'postgres' ? [...HOOKS, ...OF_POSTGRES] : HOOKS,
+    create: config => knex({ client: engine === 'postgres' ? 'pg' : 'mysql2', connection: login(), ...config }),
+    attach,
+    query: (orm, text) => orm.raw(text).then(result => result.rows ?? result[0]),
+    close: orm => orm.destroy(),
+  }
+}
