@@ -277,7 +277,8 @@ export class MysqlNode implements EngineNode<Lease>, Peer {
   async #queryPosition({ wire, checked }: Lease, internalQuery = POSITION): Promise<Observation> {
     const sentAt = this.#context.clock.now()
     const [row] = await wire.query(checked.row.life === undefined ? PLAIN_CHECK : internalQuery)
-    return this.#observer.observe(sql => wire.query(sql), { life: checked.row.life, ...row }, sentAt)
+    const seen = await this.#observer.observe(sql => wire.query(sql), { life: checked.row.life, ...row }, sentAt)
+    return { ...seen, connectedAt: checked.seen.sentAt }
   }
 
   #kill(what: 'QUERY' | 'CONNECTION', { connection, incarnation }: Lease, timeoutMs?: number): Promise<void> {
