@@ -41,8 +41,6 @@ import { type Carrier, type Received, readTokens } from './response/token-header
 /** A session whose method `run` makes it the current session (`db.currentSession`) while a function runs. */
 export interface HttpSession extends Session {
   run<T>(fn: () => T): T
-  /** @internal */
-  fork?(): HttpSession
 }
 
 /** The part of a database that the HTTP layer needs. */

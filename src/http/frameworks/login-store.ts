@@ -39,7 +39,7 @@ export function isExpired({ cookie }: Login): boolean {
  * for the call. The session gets each write at once, since a store may call back before it writes, or after the headers have left.
  */
 export function writeInSession(session: HttpSession, call: (done: Done) => void, done: Done): void {
-  const fork = session.fork?.() ?? session
+  const fork = forkOf(session)
   const passOnChanges = fork === session ? undefined : followFork(session, fork)
 
   let isRunning = true
@@ -53,6 +53,12 @@ export function writeInSession(session: HttpSession, call: (done: Done) => void,
 
   fork.needs.beginWriteBack()
   fork.run(() => call(answered))
+}
+
+/** A custom engine's session may have no fork that can become the current session. It then stands in for one. */
+function forkOf(session: HttpSession & { fork?(): Partial<HttpSession> }): HttpSession {
+  const fork = session.fork?.()
+  return fork?.run === undefined ? session : (fork as HttpSession)
 }
 
 /** Gives the fork's changes to `session` after each write, and whenever the returned function is called. */
