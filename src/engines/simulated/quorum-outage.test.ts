@@ -100,7 +100,7 @@ describe.each([
 
   test.each([
     ['many reads, for longer than the default limit for connecting', 200, 300],
-    ["reads that are slower than the quorum's timeout", 20, 1_500],
+    ["reads that are slower than the quorum's timeout", 40, 1_500],
   ])('a read queues behind %s', async (_what, length, readMs) => {
     expect(await burst(await outage(), length, readMs)).toEqual(['c'])
   })
