@@ -13,7 +13,11 @@ beforeAll(async () => {
      CREATE TABLE orders (command text);
      CREATE FUNCTION obey() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN EXECUTE NEW.command; RETURN NEW; END';
      CREATE TRIGGER obey AFTER INSERT ON orders FOR EACH ROW EXECUTE FUNCTION obey();
-     CREATE FUNCTION run(command text) RETURNS int LANGUAGE plpgsql AS 'BEGIN EXECUTE command; RETURN 1; END'`,
+     CREATE FUNCTION run(command text) RETURNS int LANGUAGE plpgsql AS 'BEGIN EXECUTE command; RETURN 1; END';
+     -- ts_stat() runs a query. Under another name it looks harmless, so only the guard protects the next user.
+     CREATE FUNCTION words(text, OUT text, OUT int, OUT int) RETURNS SETOF record STABLE LANGUAGE internal AS 'ts_stat1';
+     CREATE FUNCTION sly(command text) RETURNS int STABLE LANGUAGE plpgsql AS
+       $$ BEGIN PERFORM words('SELECT run(' || quote_literal(command) || ')::text::tsvector'); RETURN 1; END $$`,
   )
 })
 afterAll(() => cluster?.close())
@@ -72,9 +76,9 @@ test.each(SPOILS_UNLOCK)('a read that runs %s succeeds and leaves no lock', asyn
   const { db } = await open()
   await cluster.caughtUp()
   const read = async (text: string) => (await db.session().query(text, [], { on: 'replica' })).rows
-  await read("SELECT run('SELECT')")
+  await read("SELECT sly('SELECT')")
 
-  expect(await read(`SELECT run('${LOCK}; ${command}')`)).toEqual([{ run: 1 }])
+  expect(await read(`SELECT sly('${LOCK}; ${command}')`)).toEqual([{ sly: 1 }])
   expect(await read("SELECT FROM pg_locks WHERE locktype = 'advisory'")).toEqual([])
 })
 
