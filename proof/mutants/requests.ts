@@ -53,7 +53,7 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
     ['save-reads-replica', 'fork.needs.beginWriteBack()', '', login('with sessions reads the current row for a save')],
     [
       'save-moves-page',
-      'session.fork?.() ?? session',
+      'forkOf(session)',
       'session',
       login("leaves the page's own reads on the replica until a save has written"),
     ],
