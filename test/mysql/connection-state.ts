@@ -1,6 +1,8 @@
 /** What a connection is after its set-up and between two users, and what happens when Tidemark's own statements fail. */
+import knex from 'knex'
 import mysql, { type RowDataPacket } from 'mysql2'
 import { createConnection } from 'mysql2/promise'
+import { DataSource } from 'typeorm'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { systemClock } from '../../src/core/support/clock.js'
 import { isServerError } from '../../src/engines/mysql/driver/driver-errors.js'
@@ -10,9 +12,11 @@ import { CHECK } from '../../src/engines/mysql/server/internal-queries.js'
 import { adopt, querySettings } from '../../src/engines/mysql/server/session-settings.js'
 import { HARMLESS, ONLY_ON } from '../../src/engines/mysql/statement/builtins.js'
 import { primary, replica, wait } from '../../src/index.js'
+import { attach as attachKnex } from '../../src/orm/knex/index.js'
+import { attach as attachTypeorm } from '../../src/orm/typeorm/index.js'
 import type { Cluster } from '../../src/testing/index.js'
 import type { MysqlFlavor } from '../../src/testing/mysql/flavors.js'
-import { portOf, until, withPort } from '../support/database.js'
+import { portOf, SECRET, until, withPort } from '../support/database.js'
 import { tcpProxy } from '../support/tcp-proxy.js'
 import { open, PATIENCE_MS, runAll, scalar, untilServedBy } from './open-database.js'
 
@@ -188,6 +192,19 @@ export function describeConnectionState(flavor: MysqlFlavor, clusterOf: () => Cl
       }
       expect((await positions()).length).toBeGreaterThanOrEqual(2)
     })
+
+    test('the canary commits its writes, and reports no violation', async () => {
+      for (const node of ['primary', REPLICA]) await setGlobal(node, 'autocommit', '0')
+      const { db, log } = await open(clusterOf())
+      const paths = () => ['ladder', 'primary', `replica ${REPLICA}`].map(path => db.stats().canary[path])
+
+      const canary = db.canary({ table: 'manual_canary', everyMs: 100, timeoutMs: PATIENCE_MS })
+      await until(() => paths().every(path => path !== undefined && path.reads > path.failures + 1), 'the canary has run')
+      await canary.stop()
+
+      expect(paths().map(path => path?.violations)).toEqual([0, 0, 0])
+      expect(log.filter(line => /canary|uncommitted/.test(line))).toEqual([])
+    })
   })
 
   test('without a setup of the application, one statement restores all variables after a reset', async () => {
@@ -207,6 +224,51 @@ export function describeConnectionState(flavor: MysqlFlavor, clusterOf: () => Cl
     const countOf = (text: string) => between.filter(each => each.includes(text)).length
     expect([countOf('SET SESSION'), countOf('time_zone = ')]).toEqual([countOf(RESET), 0])
     expect(await variables()).toEqual(ofLogin)
+  })
+
+  describe('an adapter restores a reset connection with one statement, until the application adds a setup', () => {
+    const OPTIONS = { ...ALONE, secret: SECRET, pollTimeoutMs: PATIENCE_MS, logger: { warn() {} } }
+    const setUp = (connection: mysql.Connection) => connection.query("SET @set_up = 'yes'")
+
+    async function withTypeorm(url: string) {
+      const orm = await new DataSource({ type: 'mysql', url, connectTimeout: PATIENCE_MS }).initialize()
+      onTestFinished(() => orm.destroy())
+      await attachTypeorm(orm, OPTIONS)
+      return { query: (sql: string) => orm.query(sql), addSetup: () => Reflect.get(orm.driver, 'pool').on('connection', setUp) }
+    }
+
+    async function withKnex(url: string) {
+      const orm = knex({ client: 'mysql2', connection: url })
+      onTestFinished(() => orm.destroy())
+      await attachKnex(orm, OPTIONS)
+      return {
+        query: (sql: string) => orm.raw(sql).then(([rows]) => rows),
+        addSetup: () => orm.client.pool.on('createSuccess', (_: number, connection: mysql.Connection) => void setUp(connection)),
+      }
+    }
+
+    test.each(Object.entries({ TypeORM: withTypeorm, Knex: withKnex }))('%s', async (_, attached) => {
+      const url = clusterOf().url('primary')
+      const proxy = await tcpProxy(portOf(url))
+      onTestFinished(() => proxy.close())
+      const sent = new Map<unknown, string>()
+      proxy.onRequest = (chunk, socket) => void sent.set(socket, (sent.get(socket) ?? '') + chunk.toString('latin1'))
+      const { query, addSetup } = await attached(withPort(url, proxy.port))
+
+      await query('SET @last_user = 1')
+      expect(await query('SELECT @last_user AS next_user')).toEqual([{ next_user: null }])
+      const [untilNextUser] = [...sent.values()].find(text => text.includes('next_user'))!.split('next_user')
+      expect(
+        untilNextUser!
+          .split(RESET)
+          .at(-1)!
+          .match(/SET SESSION/g),
+      ).toHaveLength(1)
+
+      addSetup()
+      await query('SET @set_up = NULL')
+      expect(await query('SELECT @set_up AS set_up')).toEqual([{ set_up: 'yes' }])
+    })
   })
 
   describe('the last user’s traces', () => {

@@ -24,7 +24,8 @@ import type { Clock, Timer } from '../../core/support/clock.js'
 import { inBackground } from '../../core/support/in-background.js'
 import { FLAG, number } from '../../core/support/kinds.js'
 import { checkOptions, type Kinds, withDefaults } from '../../core/support/options.js'
-import type { QueryOptions } from './session-options.js'
+import { untilAborted } from '../../core/support/until-aborted.js'
+import type { QueryOptions, StepOptions, TransactionOptions } from './session-options.js'
 import { tableName } from './table-name.js'
 
 export interface CanaryOptions {
@@ -64,6 +65,8 @@ export interface Canary extends AsyncDisposable {
 /** The statements of a canary. */
 export interface CanaryTable {
   readonly create: string
+  /** Whether changes of rows need an explicit transaction, because the connection's release might roll them back. */
+  readonly needsCommit?: boolean
   /**
    * Writes a number into the row of one canary. $1 the id of the canary, $2 the number. Each canary has one row, so
    * the table does not grow. If it returns rows, they have the columns of `read`.
@@ -85,9 +88,14 @@ export interface CanaryTable {
   dangerOfCreating?(query: (text: string, values: (string | null)[]) => Promise<unknown>): Promise<string | undefined>
 }
 
+interface CanaryTransaction {
+  query(text: string, values: (string | number)[], options: StepOptions): Promise<unknown>
+}
+
 export interface CanarySession {
   readonly lastOutcome: Outcome | undefined
   query(text: string, values: (string | number | null)[], options: QueryOptions): Promise<unknown>
+  transaction(work: (transaction: CanaryTransaction) => Promise<unknown>, options: TransactionOptions): Promise<unknown>
   fork(): CanarySession
 }
 
@@ -180,7 +188,7 @@ export class RunningCanary implements Canary {
       await this.#setUp(signal)
       const session = this.#host.session()
       const written = ++this.#written
-      await session.query(this.#table.write, [this.#id, written], { signal, cache: this.#id }).catch((error: unknown) => {
+      await this.#change(session, this.#table.write, [this.#id, written], { signal, cache: this.#id }).catch((error: unknown) => {
         // The write is committed. That is enough for reading it back.
         if (!(error instanceof NotAppliedError)) throw error
       })
@@ -189,6 +197,15 @@ export class RunningCanary implements Canary {
     } catch (error) {
       this.#failed('write', startedAt, error)
     }
+  }
+
+  #change(session: CanarySession, text: string, values: (string | number)[], options: QueryOptions): Promise<unknown> {
+    if (!this.#table.needsCommit) return session.query(text, values, options)
+
+    const { signal, cache } = options
+    const committed = session.transaction(transaction => transaction.query(text, values, { cache }), { signal })
+    // A transaction's signal does not cover its COMMIT.
+    return untilAborted(committed, signal)
   }
 
   #paths(): readonly CanaryPath[] {
@@ -255,7 +272,7 @@ export class RunningCanary implements Canary {
     const session = this.#host.session()
     await this.#refuseDangerousTable(session, signal)
 
-    const prune = () => session.query(this.#table.prune, [], { signal })
+    const prune = () => this.#change(session, this.#table.prune, [], { signal })
     try {
       // A role that may use the table need not have the right to create it. Servers check that right even for a table
       // that exists.
@@ -295,10 +312,7 @@ export class RunningCanary implements Canary {
     if (this.#written > 0) {
       const signal = AbortSignal.timeout(STOP_MS)
       // If this fails, the next canary removes the row when it starts.
-      await this.#host
-        .session()
-        .query(this.#table.remove, [this.#id], { signal })
-        .catch(() => {})
+      await this.#change(this.#host.session(), this.#table.remove, [this.#id], { signal }).catch(() => {})
     }
   }
 }

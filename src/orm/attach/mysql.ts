@@ -5,6 +5,7 @@ import { Tidemark } from '../../engines/mysql/database.js'
 import { checkedDriver, type Driver } from '../../engines/mysql/driver/driver.js'
 import { PoolError } from '../../engines/mysql/driver/driver-errors.js'
 import type { RoutedConnection } from '../../engines/mysql/pool/routed-connection.js'
+import { IS_EMPTY } from '../../engines/sql/empty-set-up.js'
 import { mergedConfig } from './merged-config.js'
 import type { AttachedDatabase, AttachOptions } from './options.js'
 import type { DriverOptions, OrmEngine, OrmSettings, PoolLimits } from './orm-engine.js'
@@ -14,11 +15,14 @@ export function ormEngine(driver: Driver): OrmEngine {
   checkedDriver(driver)
 
   let onConnection = (_connection: Connection) => {}
-  const setUpWith = (db: Tidemark, { setUp }: OrmSettings) => {
+  const setUpWith = (db: Tidemark, settings: OrmSettings) => {
+    const { setUp } = settings
     db.pool.off('connection', onConnection)
     if (setUp === undefined) return
+
     onConnection = connection => void pendingSetups.set(connection, setUp(connection))
-    db.pool.prependListener('connection', onConnection)
+    const isEmpty = () => settings.setUpHooks?.().length === 0
+    db.pool.prependListener('connection', Object.assign(onConnection, { [IS_EMPTY]: isEmpty }))
   }
 
   return {

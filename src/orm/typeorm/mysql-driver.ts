@@ -1,5 +1,6 @@
 import { EventEmitter } from 'node:events'
 import type { Pool } from 'mysql2'
+import { IS_EMPTY } from '../../engines/sql/empty-set-up.js'
 import { checkOutToRead } from '../../engines/sql/read-pool.js'
 import { type IgnoredHook, PATCH_LATER } from '../attach/ignored-hooks.js'
 import type { AttachedDatabase } from '../attach/options.js'
@@ -66,8 +67,11 @@ export function driverAccess(source: DataSource): DriverAccess {
 /** Returns a maker of the driver's pools. The latest one emits the events of connections. */
 function pools(db: AttachedDatabase, own: Pool | undefined): () => Pool {
   let latest: Pool | undefined
-  for (const event of EVENTS)
-    (db.pool as EventEmitter).on(event, connection => listeningPool(own, latest)?.emit(event, connection))
+  for (const event of EVENTS) {
+    const relay = (connection: unknown) => listeningPool(own, latest)?.emit(event, connection)
+    const isEmpty = () => !listeningPool(own, latest)?.listenerCount(event)
+    ;(db.pool as EventEmitter).on(event, Object.assign(relay, { [IS_EMPTY]: isEmpty }))
+  }
 
   return () => {
     latest = db.partsForAdapter().createPool() as Pool

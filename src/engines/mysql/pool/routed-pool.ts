@@ -8,6 +8,7 @@ import type { Share } from '../../../core/fairness/pool-shares.js'
 import { MAX_TIMER_MS } from '../../../core/support/kinds.js'
 import { type Callback, callBack } from '../../sql/callback.js'
 import type { PoolParts } from '../../sql/dialect.js'
+import { IS_EMPTY } from '../../sql/empty-set-up.js'
 import { UNLOGGED } from '../../sql/logged-options.js'
 import { OrderedClients, shareOf } from '../../sql/read-pool.js'
 import { optionsFor } from '../../sql/with-options/options-call.js'
@@ -42,7 +43,8 @@ export function createRoutedPool(options: RoutedPoolOptions): Pool {
 /** Makes `pools` emit the events of a node's connections. Listeners get the server's own connection. */
 export function forwardEvents(node: MysqlNode, pools: readonly (() => Pool)[]): void {
   const { events } = node
-  node.hasSetup = () => pools.some(pool => pool().listenerCount('connection') > 0)
+  const isSetup = (listener: object) => !Reflect.get(listener, IS_EMPTY)?.()
+  node.hasSetup = () => pools.some(pool => pool().listeners('connection').some(isSetup))
 
   const forward = (event: string) => (connection?: Connection) => {
     for (const pool of pools) pool().emit(event, connection)

@@ -8,6 +8,8 @@ export function canaryTable(table: string): CanaryTable {
   const create = `CREATE TABLE IF NOT EXISTS ${name} (id varchar(64) PRIMARY KEY, n bigint NOT NULL, written_at datetime NOT NULL)`
   return {
     create,
+    // The server's default or the application's setup can turn autocommit off, even for only some of a pool's connections.
+    needsCommit: true,
     write: `REPLACE INTO ${name} (id, n, written_at) VALUES (?, ?, UTC_TIMESTAMP())`,
     read: `SELECT n FROM ${name} WHERE id = ?`,
     // `sql_safe_updates` requires a key or a LIMIT.

@@ -7,11 +7,9 @@
  * answer, or for a secret, before it sends more. And nothing tells when it has finished.
  */
 import type pg from 'pg'
+import { IS_EMPTY } from '../../sql/empty-set-up.js'
 import { withoutStacking } from '../../sql/without-stacking.js'
 import { type Connection, send } from '../driver/driver.js'
-
-/** A method of an adapter's `onConnect`, which says whether the ORM has no hook at present. That saves each reset a round trip. */
-export const IS_EMPTY = Symbol('is empty')
 
 interface Hooks {
   readonly onConnect?: ((client: pg.PoolClient) => unknown) & { [IS_EMPTY]?(): boolean }
