@@ -33,6 +33,11 @@ export class Addresses {
     ;[a.leadsTo, b.leadsTo] = [b.leadsTo, a.leadsTo]
   }
 
+  /** From now on, the address `name` leads to `node`. */
+  point(name: string, node: string): void {
+    this.#byNode.get(name)!.leadsTo = () => node
+  }
+
   /** Closes the connections that were made through this address. */
   disconnect(node: string): void {
     for (const socket of this.#byNode.get(node)!.sockets) socket.destroy()

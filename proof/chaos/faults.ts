@@ -1,7 +1,7 @@
 /** Starts and ends each kind of fault. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cluster } from '../../src/testing/cluster.js'
-import { promote, promoteBehind, promoteStray, promoteTwice, switchBack } from './promotion.js'
+import { lateName, promote, promoteBehind, promoteStray, promoteTwice, switchBack } from './promotion.js'
 import { type Router, untilRouters } from './routers.js'
 import type { Scene } from './scene.js'
 import type { FaultKind, PlannedFault, Target } from './schedule.js'
@@ -52,6 +52,7 @@ export const FAULTS: Readonly<Record<FaultKind, Fault>> = {
   promoteTwice: onCluster(promoteTwice),
   switchBack: onCluster(switchBack),
   moveAddress: onCluster(moveAddress),
+  lateName: onCluster(lateName),
   rebuild: onNode(
     (cluster, node) => cluster.rejoin(node),
     async () => {},

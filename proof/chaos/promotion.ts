@@ -143,6 +143,30 @@ export async function switchBack(scene: Scene, { holdMs, variant }: PlannedFault
   injected('switchBack')
 }
 
+/**
+ * A provider's failover with late DNS. The old primary is a replica again, and for a while no address leads to the new one.
+ * Then the old primary's address moves there, while its open connections stay. Finally the addresses move back.
+ */
+export async function lateName(scene: Scene, plan: PlannedFault): Promise<void> {
+  const { cluster, addresses, routers, injected, nextWrite } = scene
+  const { holdMs } = plan
+  const old = cluster.primary
+  await promote(scene, plan)
+  const next = cluster.primary
+
+  addresses.point(next, old)
+  addresses.disconnect(next)
+  await sleep(holdMs / 2)
+
+  addresses.point(old, next)
+  injected('lateName')
+  await untilKnown(old, routers)
+  await Promise.all([sleep(holdMs / 2), nextWrite()])
+
+  addresses.swap(old, next)
+  for (const name of [old, next]) addresses.disconnect(name)
+}
+
 /** The two replicas, in an order that `variant` decides. */
 function inTurn(cluster: Cluster, variant: number): readonly [string, string] {
   const [first, second] = [...cluster.replicas].sort()

@@ -16,7 +16,7 @@ import { KEYS, Load } from './load.js'
 import { versionsOn } from './promotion.js'
 import { describeRouters, type Router, startRouters, stopRouters, untilRouters } from './routers.js'
 import type { CountedFault, Scene } from './scene.js'
-import { FAULT_KINDS, type FaultKind, type Round, schedule } from './schedule.js'
+import { FAULT_KINDS, type FaultKind, movesAddresses, type Round, schedule } from './schedule.js'
 import { Trace } from './trace.js'
 
 export interface ChaosOptions {
@@ -78,7 +78,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosRun> {
   try {
     await dialect.setUp(cluster, KEYS)
     await cluster.caughtUp()
-    const urlOf = (name: string) => (kinds.includes('moveAddress') ? addresses.open(name) : cluster.url(name))
+    const urlOf = (name: string) => (kinds.some(movesAddresses) ? addresses.open(name) : cluster.url(name))
     const nodes = await Promise.all(cluster.nodes.map(async name => ({ name, url: await urlOf(name) })))
     const authority = options.authority ? await addresses.open('authority', () => cluster.primary) : undefined
     routers = await startRouters({ nodes, authority, secret: randomBytes(32).toString('base64url'), flaw }, client, proxy)

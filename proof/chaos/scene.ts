@@ -11,7 +11,7 @@ export type CountedFault = FaultKind | 'rejoin'
 /** The parts of a run that faults can hit. */
 export interface Scene {
   readonly cluster: Cluster
-  /** The routers' way to the servers. Open only in a run with the fault `moveAddress`. */
+  /** The routers' way to the servers. Open only in a run with a fault that moves them. */
   readonly addresses: Addresses
   readonly dialect: Dialect
   readonly routers: readonly Router[]

@@ -27,6 +27,7 @@ export const FAULT_TARGETS = {
   promoteTwice: ['cluster'],
   switchBack: ['cluster'],
   moveAddress: ['cluster'],
+  lateName: ['cluster'],
   rebuild: REPLICAS,
   fillPools: ROUTERS,
   restartRouter: ROUTERS,
@@ -36,6 +37,8 @@ export const FAULT_TARGETS = {
 export type FaultKind = keyof typeof FAULT_TARGETS
 
 export const FAULT_KINDS = Object.keys(FAULT_TARGETS) as FaultKind[]
+
+export const movesAddresses = (kind: FaultKind): boolean => kind === 'moveAddress' || kind === 'lateName'
 
 export type PlannedFault = Planned<FaultKind, Target>
 export type Round = RoundOf<FaultKind, Target>
@@ -65,7 +68,7 @@ type Placed = Pick<PlannedFault, 'kind' | 'target'>
 function collide(a: Placed, b: Placed): boolean {
   if (a.target === b.target) return true
   const starts = ({ kind }: Placed) => kind === 'restartRouter' || kind === 'killRouter'
-  if ((a.kind === 'moveAddress' && starts(b)) || (b.kind === 'moveAddress' && starts(a))) return true
+  if ((movesAddresses(a.kind) && starts(b)) || (movesAddresses(b.kind) && starts(a))) return true
   const isNode = ({ target }: Placed) => NODES.includes(target)
   if (a.target === 'cluster') return isNode(b)
   if (b.target === 'cluster') return isNode(a)
