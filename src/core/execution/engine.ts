@@ -222,3 +222,6 @@ export interface Engine<S extends NodeSpec = NodeSpec, N extends EngineNode = En
   /** @deprecated Never called. Use `entries`. */
   shareSetting?(node: N, own: WaitSetting, timeoutMs: number): Promise<readonly WaitSetting[]>
 }
+
+/** The members for a server with too many connections. They are internal, so the published declarations have none. */
+export type FullServerRules = Pick<Engine, Extract<keyof Engine, 'isFull' | 'onFull'>>

@@ -14,7 +14,7 @@ import { COMMITTED, type WritePolicy } from '../routing/write-policy.js'
 import type { ReadFacts, ReadNeeds } from '../session/request-needs.js'
 import type { Session } from '../session/session.js'
 import type { TokenlessGuarantee } from '../token/history.js'
-import type { Engine, EngineNode, Lease, NodeSpec } from './engine.js'
+import type { Engine, EngineNode, FullServerRules, Lease, NodeSpec } from './engine.js'
 import type { LostWrites } from './errors.js'
 import type { LostWriteDetector } from './lost-write-detector.js'
 import type { RetryRule } from './replica-errors.js'
@@ -42,7 +42,7 @@ export function needsOf(scope: Scope, read?: ReadFacts): ReadNeeds {
 }
 
 export interface ExecutionContext<L extends Lease, N extends EngineNode<L>> extends AdmissionOptions {
-  readonly engine: Pick<Engine<NodeSpec, N>, 'rerouteReasonOf' | 'isLoginRefused' | 'isFull' | 'onFull' | 'readLog'> & RetryRule
+  readonly engine: Pick<Engine<NodeSpec, N>, 'rerouteReasonOf' | 'isLoginRefused' | 'readLog'> & FullServerRules & RetryRule
   readonly cluster: Cluster
   /** Tells the operator of a problem. */
   readonly warn: (message: string) => void

@@ -10,7 +10,7 @@
 import type { Node } from '../node/node.js'
 import type { Clock } from '../support/clock.js'
 import { describeError } from '../support/describe-error.js'
-import type { Engine, EngineNode } from './engine.js'
+import type { Engine, EngineNode, FullServerRules } from './engine.js'
 
 const FIRST_PAUSE_MS = 250
 const MAX_PAUSE_MS = 10_000
@@ -18,7 +18,7 @@ const MAX_PAUSE_MS = 10_000
 const QUIET_MS = 600_000
 
 export interface FailedSetupsContext {
-  readonly engine: Pick<Engine, 'rerouteReasonOf' | 'isLoginRefused' | 'isFull' | 'onFull'>
+  readonly engine: Pick<Engine, 'rerouteReasonOf' | 'isLoginRefused'> & FullServerRules
   readonly nodes: ReadonlyMap<Node, EngineNode>
   readonly clock: Clock
   warn(message: string): void

@@ -31,7 +31,8 @@ export interface OwnValue<R> {
 }
 
 /** Converts a cached value into the result that the application expects. */
-export function ownResult<R>(own: OwnValue<R>, { rows, put }: CacheEntry): R {
+export function ownResult<R>(own: OwnValue<R>, entry: CacheEntry): R {
+  const { rows, put } = entry
   // The rows of a value that was put share their nested objects with it, which a reader must not be able to change.
   return own.withRows(copied(put?.value === undefined ? rows : asRows(deepCopy(put.value))))
 }
@@ -186,9 +187,9 @@ export function keepWritten(
 }
 
 /** Keeps a value until a replica has applied all that the session has written so far. */
-export function keepAfterWrites({ author, causal }: Session, key: string, value: KeptValue, context: OwnValuesContext): void {
-  const { here } = causal
-  keepWritten({ author, key }, value, here.uncertain ? undefined : allWrites(here), context)
+export function keepAfterWrites(session: Session, key: string, value: KeptValue, context: OwnValuesContext): void {
+  const { here } = session.causal
+  keepWritten({ author: session.author, key }, value, here.uncertain ? undefined : allWrites(here), context)
 }
 
 /** Copies the rows, so that a caller who changes them does not change them for others. */
