@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { PrimaryStatements } from './primary-statements.js'
+import { listedText, PrimaryStatements } from './primary-statements.js'
 
 test('statements are counted without their values, for each reason, the most frequent first', () => {
   const statements = new PrimaryStatements(text => (text.includes("'") ? undefined : text.replace(/\d+/g, '?')))
@@ -28,4 +28,9 @@ test('memory is bounded, and a statement that becomes frequent late is found amo
   expect(all[0]!.text).toBe('late')
   expect(all[0]!.count).toBeGreaterThan(800)
   expect(all[0]!.count).toBeLessThanOrEqual(1_000)
+})
+
+test('a number in any notation is removed, but no part of a name', () => {
+  const text = 'select 0xDEAD, 0b101, 4111_1111, 12.5e3, t1_a, "2fa", $2'
+  expect(listedText(text)).toBe('select 1, 1, 1, 1, t1_a, "2fa", $2')
 })

@@ -26,13 +26,15 @@ const MAX_ENTRIES = 400
 const MAX_CHARACTERS = 1_000
 const MAX_READ_CHARACTERS = 1024 * 1024
 const UNREADABLE = '(a text that could not be read)'
+/** A quoted name, or a number such as `0x1F`, `1e5` or `1_000`, which the text that PostgreSQL's routing uses still has. */
+const NAME_OR_NUMBER = /("[^"]*"|`[^`]*`)|(?<![\w$\u0080-\uffff])\d[\d.]*[a-z_][\w.]*/gi
 
 const rankOf = ({ startRank, count }: Entry) => startRank + count
 
 /** The text as the list and the statement log show it. See {@link PrimaryStatements} for `withoutValues`. */
 export function listedText(original: string | undefined, withoutValues = (text: string): string | undefined => text): string {
   const bare = typeof original === 'string' ? withoutValues(original.slice(0, MAX_READ_CHARACTERS)) : undefined
-  return (bare ?? UNREADABLE).slice(0, MAX_CHARACTERS)
+  return (bare ?? UNREADABLE).slice(0, MAX_CHARACTERS).replace(NAME_OR_NUMBER, (_, name) => name ?? '1')
 }
 
 export class PrimaryStatements {

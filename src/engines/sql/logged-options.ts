@@ -30,8 +30,9 @@ export function entryOf(options: QueryOptions): LoggedStatement | undefined {
   return statementLog.isOn ? (options as LoggedOptions)[LOGGED] : undefined
 }
 
-/** The method and the path of the session's request, with `:id` for each id and for the session's user. */
+/** The method and the path of the session's request, with `:id` for each id, email address and the session's user. */
 export function originOf({ needs, user }: Session): string | undefined {
   const parts = routeOf(needs.request)?.replace(BESIDE_PATH, '').split('/')
-  return parts?.map(part => (user && decode(part) === user ? ':id' : part)).join('/')
+  const namesUser = (part: string) => part === user || part.includes('@')
+  return parts?.map(part => (namesUser(decode(part)) ? ':id' : part)).join('/')
 }
