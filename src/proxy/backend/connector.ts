@@ -79,7 +79,8 @@ export class Connector {
     const { cluster, nodes } = this.#database.executor.context
     const target = nodes.get(node)
     if (target === undefined) throw new Error(`${node.id} was removed`)
-    if (node.role === 'replica') this.#fullReplicas.throwIfPaused(node, login)
+    // Without a primary, a pause could fail a read for which the replica has room again.
+    if (node.role === 'replica' && cluster.writable) this.#fullReplicas.throwIfPaused(node, login)
 
     const suffix = wireText(userSuffixOf(urlOf(target), [...nodes.values()].map(urlOf)))
     const credential = (node === cluster.primary ? undefined : login.newestCredential?.()) ?? login.credential

@@ -8,15 +8,22 @@ import type { Clock } from '../../core/support/clock.js'
 import { RecentMap } from '../../core/support/recent-map.js'
 import type { Login } from '../login/open-server.js'
 
-const PAUSE_MS = 5_000
+const FIRST_PAUSE_MS = 250
+const MAX_PAUSE_MS = 5_000
 const MAX_PAUSES = 1_000
+
+interface Pause {
+  readonly lengthMs: number
+  readonly until: number
+  readonly refusal: unknown
+}
 
 const keyOf = ({ id }: Node, { user, database }: Login) => JSON.stringify([id, user, database])
 
 export class FullReplicas {
   readonly #clock: Clock
   readonly #failedSetups: FailedSetups
-  readonly #pauses = new RecentMap<string, { readonly until: number; readonly refusal: unknown }>(MAX_PAUSES)
+  readonly #pauses = new RecentMap<string, Pause>(MAX_PAUSES)
 
   constructor(clock: Clock, failedSetups: FailedSetups) {
     this.#clock = clock
@@ -29,8 +36,16 @@ export class FullReplicas {
     if (pause !== undefined && this.#clock.now() < pause.until) throw pause.refusal
   }
 
+  /** The pause doubles while the refusals continue. Logins that fail together count once. */
   noteRefusal(replica: Node, login: Login, refusal: unknown): void {
-    this.#pauses.set(keyOf(replica, login), { until: this.#clock.now() + PAUSE_MS, refusal })
+    const key = keyOf(replica, login)
+    const now = this.#clock.now()
+    const last = this.#pauses.peek(key)
+    if (last !== undefined && now < last.until) return
+
+    const continues = last !== undefined && now - last.until < MAX_PAUSE_MS
+    const lengthMs = continues ? Math.min(MAX_PAUSE_MS, last.lengthMs * 2) : FIRST_PAUSE_MS
+    this.#pauses.set(key, { lengthMs, until: now + lengthMs, refusal })
     this.#failedSetups.log(replica, refusal, { isFull: true })
   }
 }
