@@ -9,12 +9,9 @@ const USUAL: Sample = { ...CPU, replicaShare: 0, checked: 40, missed: 0, errors:
 
 const turn = (mode: Mode, low: Partial<Sample> = {}): Turn => ({ mode, low: { ...USUAL, ...low }, spike: USUAL })
 
-test("CPU is corrected for the machine's speed, and the application's includes the proxy's", () => {
-  const atHalfSpeed = turn('proxy, commit wait', { primaryCpu: 100, appCpu: 600, proxyCpu: 300, yardstickMs: 4 })
-  expect(rowsOf([turn(PLAIN), atHalfSpeed], 'low')).toMatchObject([
-    { primary: { median: 1 }, app: 1 },
-    { primary: { median: 0.25 }, app: 1.5 },
-  ])
+test("CPU is corrected for the machine's speed", () => {
+  const atHalfSpeed = turn('proxy, commit wait', { primaryCpu: 100, yardstickMs: 4 })
+  expect(rowsOf([turn(PLAIN), atHalfSpeed], 'low')).toMatchObject([{ primary: { median: 1 } }, { primary: { median: 0.25 } }])
 })
 
 test('a missed write in any round counts, and only for its own build', () => {
