@@ -172,6 +172,54 @@ describeEachEngine('tidemark/knex', servers => {
       expect(warn).not.toHaveBeenCalledWith(expect.stringContaining('attach()'))
     })
 
+    test('a reset repeats a listener of createSuccess only once it has used its connection, however late', async () => {
+      const orm = create({ pool: { min: 1, max: 1 } })
+      await orm('here')
+      const audited: number[] = []
+      let allowSetUp = () => {}
+      const allowed = new Promise<void>(resolve => (allowSetUp = resolve))
+      const setZone = isPostgres ? 'SET TIME ZONE 8' : "SET time_zone = '+08:00'"
+      orm.client.pool.on('createSuccess', (_: number, client: Connection) => {
+        void allowed.then(() => void client.query(setZone, () => {}))
+      })
+      orm.client.pool.on('createSuccess', async (_: number, client: { processID?: number; threadId: number }) => {
+        audited.push(client.processID ?? client.threadId)
+        await orm.raw(sql.leaveState)
+      })
+      await attach(orm, servers.options({ replicas: [] }))
+      const noonAfterReset = () => orm.raw(sql.leaveState).then(() => rowsOf(orm.raw(sql.noon)))
+
+      expect(await noonAfterReset()).not.toMatchObject([{ noon: '20' }])
+      allowSetUp()
+
+      expect(await noonAfterReset()).toMatchObject([{ noon: '20' }])
+      expect(await noonAfterReset()).toMatchObject([{ noon: '20' }])
+      expect(audited).not.toEqual([])
+      expect(audited).toEqual([...new Set(audited)])
+    })
+
+    test("a listener of release cleans the primary's connections, and waits for none after a replica's read", async () => {
+      const warn = vi.fn()
+      const { orm, db } = await attached({ pool: { min: 0, max: 2 } }, { logger: { warn } })
+      const naming = expect.stringContaining('a listener of release')
+      const cleanUp = isPostgres ? 'DISCARD ALL' : 'SET @tenant = NULL'
+      const onCleaned = vi.fn()
+      orm.client.pool.on('release', (client: pg.Client) => client.query(cleanUp))
+      orm.client.pool.on('release', (client: Connection) => client.query(cleanUp, onCleaned))
+
+      await orm('here')
+      await expect.poll(() => onCleaned.mock.calls[0]?.[1]).toHaveProperty(isPostgres ? 'command' : 'serverStatus')
+      expect(warn).not.toHaveBeenCalledWith(naming)
+
+      await occupy(orm, 2)
+      onCleaned.mockClear()
+      for (let read = 0; read < 3; read++) await expectOnReplica(db, () => orm('here'))
+
+      expect(orm.client.pool.numPendingAcquires()).toBe(0)
+      expect(onCleaned).toHaveBeenCalledWith(null, expect.anything())
+      expect(warn).toHaveBeenCalledWith(naming)
+    })
+
     test('options of attach() override the configuration', async () => {
       const pool = isPostgres ? { max: 3 } : { connectionLimit: 3 }
       const connection = { ...servers.login(), database: 'missing' }

@@ -143,6 +143,11 @@ export class Attachment {
     throw error
   }
 
+  /** Whether the client holds a connection to the primary now. */
+  isOnPrimary(lent: Connection): boolean {
+    return this.#engine.checkoutOf(this.#lent.get(lent) ?? lent)?.isOnPrimary === true
+  }
+
   isLent(connection: Connection): boolean {
     return this.#lent.has(connection)
   }

@@ -31,6 +31,12 @@ export interface OrmSettings {
   setUpHooks?(): readonly unknown[]
 }
 
+interface CheckoutState {
+  readonly settled: Promise<unknown>
+  readonly connectError: unknown
+  readonly isOnPrimary: boolean
+}
+
 export interface OrmEngine {
   /** Replaces a URL among the options by its parts, as the driver reads them. */
   withoutUrl(options: DriverOptions): DriverOptions
@@ -43,7 +49,7 @@ export interface OrmEngine {
   defer?(pool: unknown): Connection | undefined
   release(connection: Connection, discard: boolean): void
   /** The state of a connection from {@link checkOut}. */
-  checkoutOf(connection: Connection): { readonly settled: Promise<unknown>; readonly connectError: unknown } | undefined
+  checkoutOf(connection: Connection): CheckoutState | undefined
   /** Cancels the running statement, on whichever server it runs. Needs no connection of the pool. */
   cancel(connection: Connection): Promise<void>
   /** Whether the error of a failed connect means that the time was up. */

@@ -4,22 +4,39 @@ import { systemClock } from '../../core/support/clock.js'
 import { settleWithin } from '../../core/support/settle-within.js'
 import { sourceOf } from '../attach/original-methods.js'
 import type { KnexClient, KnexConnection, PoolListener, TarnPool } from './internals.js'
+import { WatchedConnection } from './watched-connection.js'
 
 /** Knex waits for no listener, so one may itself wait for a query, which needs the connection that is being set up. */
 const MAX_SETUP_WAIT_MS = 1_000
 /** In the source of a function that may use more arguments than it declares. */
 const HIDDEN_PARAMETERS = /\.\.\.|\barguments\b|\[native code\]/
 
-/** The driver's connections that have had their `createSuccess`. */
-const created = new WeakSet<KnexConnection>()
+/** The driver's connections that have had their `createSuccess`, with what each listener got. */
+const created = new WeakMap<KnexConnection, Map<PoolListener, WatchedConnection>>()
 let lastUid = 0
 
 export const newUid = (): string => `__knexUid-tidemark-${++lastUid}`
 
-/** The listeners of `createSuccess` that can reach the connection. Only their work is undone by a reset. */
+/** The listeners of `createSuccess` that can reach the connection. */
 export function setUpListenersOf(pool: TarnPool | undefined): PoolListener[] {
   const listeners = pool?.emitter.listeners('createSuccess') ?? []
   return listeners.filter(listener => listener.length > 1 || HIDDEN_PARAMETERS.test(sourceOf(listener)))
+}
+
+/**
+ * The listeners to call now, each with its argument. A reset undoes nothing of one that has not used the connection. To repeat
+ * it could loop for ever, because its own queries through Knex may cause the next reset.
+ */
+function dueSetUps(listeners: readonly PoolListener[], connection: KnexConnection) {
+  const watches = created.get(connection) ?? new Map<PoolListener, WatchedConnection>()
+  created.set(connection, watches)
+
+  const due = listeners.filter(listener => watches.get(listener)?.isUsed ?? true)
+  return due.map(listener => {
+    const watched = watches.get(listener) ?? new WatchedConnection(connection)
+    watches.set(listener, watched)
+    return { listener, proxy: watched.proxy }
+  })
 }
 
 /** Call it for a new connection, and after each reset. Rejects if a listener does with an SQL error, as after a failed SET ROLE. */
@@ -27,16 +44,16 @@ export async function emitCreated(client: KnexClient, pool: TarnPool, connection
   const setUps = setUpListenersOf(pool)
   const others = pool.emitter.listeners('createSuccess').filter(listener => !setUps.includes(listener))
   const isNew = !created.has(connection)
-  created.add(connection)
-  if (!isNew && setUps.length === 0) return
+  const due = dueSetUps(setUps, connection)
+  if (!isNew && due.length === 0) return
 
   const id = pool.eventId++
   pool._executeEventHandlers('createRequest', id)
   if (isNew) for (const listener of others) void callListener(client, 'createSuccess', connection, () => listener(id))
-  if (setUps.length === 0) return
+  if (due.length === 0) return
 
   connection.__knexUid = newUid()
-  const calls = setUps.map(listener => callListener(client, 'createSuccess', connection, () => listener(id, connection)))
+  const calls = due.map(({ listener, proxy }) => callListener(client, 'createSuccess', connection, () => listener(id, proxy)))
   const ended = await settleWithin(systemClock, MAX_SETUP_WAIT_MS, () => Promise.all(calls))
 
   const failure = 'value' in ended ? ended.value.find(isSqlError) : undefined

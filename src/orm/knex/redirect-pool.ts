@@ -4,6 +4,7 @@ import { watchHooks } from '../attach/ignored-hooks.js'
 import type { KnexClient, KnexConnection, TarnPool } from './internals.js'
 import { ignoredHooksOf } from './knex-hooks.js'
 import { emitWith, newUid } from './pool-events.js'
+import { emitRelease } from './release-event.js'
 
 /** Knex passes no argument to `acquire`, but reaches it synchronously. */
 let deferringPool: TarnPool | undefined
@@ -60,7 +61,7 @@ export function redirectPool(
     // A stream releases twice, and a listener could not use the connection the second time.
     if (!attachment.isLent(connection)) return pool.used.some(({ resource }) => resource === connection) && releaseOwn(connection)
 
-    emitWith(client, 'release', connection)
+    emitRelease(client, connection, attachment)
     return attachment.release(connection, Boolean(connection.__knex__disposed))
   }
 
