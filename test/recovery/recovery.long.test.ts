@@ -15,12 +15,13 @@ import { FAILOVERS, FAULTS, type Failover, STEPS } from './failovers.js'
 import { Provider } from './provider.js'
 import { RECOVERY_MS, Traffic } from './traffic.js'
 
-/** The nightly build runs all failovers. The first of these has the late writer name. */
-const IN_CI = [
-  'shutdown: promote, rejoin, writer, reader',
-  'crash: reader, promote, rejoin, writer',
-  'silence: writer, promote, reader, rejoin',
-]
+const LATE_NAME = 'shutdown: promote, rejoin, writer, reader'
+
+/** The nightly build runs all failovers. */
+const IN_CI = {
+  postgres: [LATE_NAME, 'crash: reader, promote, rejoin, writer', 'silence: writer, promote, reader, rejoin'],
+  mysql: [LATE_NAME],
+}
 
 /** How long the applications see each intermediate state. They must recover however long it is. */
 const STEP_MS = 1_200
@@ -42,7 +43,7 @@ function testFailovers(engine: Engine): void {
     await provider?.close()
   })
 
-  for (const failover of FAILOVERS.filter(({ name }) => IS_NIGHTLY || IN_CI.includes(name))) {
+  for (const failover of FAILOVERS.filter(({ name }) => IS_NIGHTLY || IN_CI[engine].includes(name))) {
     test(failover.name, { timeout: 6 * RECOVERY_MS }, async () => {
       // A stuck application must not fail the next test, too.
       onTestFailed(closeApplications)
