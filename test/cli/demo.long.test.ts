@@ -463,7 +463,7 @@ describe('--once', { timeout: ONCE_TIMEOUT_MS }, () => {
   })
 
   test('uses the given preset, and names it', async () => {
-    const args = ['demo', '--once', '--json', '--rounds', '4', '--lag', '500', '--preset', 'write-through-cache']
+    const args = ['demo', '--once', '--json', '--rounds', '2', '--lag', '3000', '--preset', 'write-through-cache']
     const { code, stdout, stderr } = await cli.run(args, { TMPDIR: temporary })
     expect([code, stderr]).toEqual([0, ''])
     const { preset, policies } = JSON.parse(stdout)

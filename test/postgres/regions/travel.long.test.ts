@@ -111,8 +111,10 @@ test('on a new device, a process that has just started finds the write, too', as
 
 test("on a new device, each read reports a fallback as long as a region that may have the user's write does not answer", async () => {
   const user = 'ann'
-  await databases.eu!.session(undefined, { user }).query(SAVE, ['on the phone', 'low tide'])
+  const phone = databases.eu!.session(undefined, { user })
+  await phone.query(READ, ['on the phone'])
   await regions.unplug('eu')
+  await phone.query(SAVE, ['on the phone', 'low tide'])
   const laptop = databases.us!.session(undefined, { user })
   const reportedOutcome = { guarantee: 'eventual', fallback: 'other-region', possiblyLost: false }
   const { rows } = await laptop.query(READ, ['on the phone'])
