@@ -198,6 +198,26 @@ describeEachEngine('tidemark/knex', servers => {
       expect(audited).toEqual([...new Set(audited)])
     })
 
+    test('a listener of createSuccess that statements overtake is logged once', async () => {
+      const warn = vi.fn()
+      const orm = create({ pool: { min: 1, max: 1 }, log: { warn } })
+      let pending: Promise<never> | undefined
+      orm.client.pool.on('createSuccess', (_: number, client: Connection) => {
+        client.query('SELECT 1', () => {})
+        return pending
+      })
+      await attach(orm, servers.options({ replicas: [] }))
+      const readAfterReset = () => orm.raw(sql.leaveState).then(() => orm('here'))
+
+      await readAfterReset()
+      expect(warn).not.toHaveBeenCalled()
+
+      pending = new Promise(() => {})
+      await readAfterReset()
+      await readAfterReset()
+      expect(warn).toHaveBeenCalledExactlyOnceWith(expect.stringContaining('may run without its settings'))
+    })
+
     test("a listener of release cleans the primary's connections, and waits for none after a replica's read", async () => {
       const warn = vi.fn()
       const { orm, db } = await attached({ pool: { min: 0, max: 2 } }, { logger: { warn } })

@@ -13,6 +13,7 @@ const HIDDEN_PARAMETERS = /\.\.\.|\barguments\b|\[native code\]/
 
 /** The driver's connections that have had their `createSuccess`, with what each listener got. */
 const created = new WeakMap<KnexConnection, Map<PoolListener, WatchedConnection>>()
+const warnedOfSlowSetUp = new WeakSet<KnexClient>()
 let lastUid = 0
 
 export const newUid = (): string => `__knexUid-tidemark-${++lastUid}`
@@ -55,9 +56,20 @@ export async function emitCreated(client: KnexClient, pool: TarnPool, connection
   connection.__knexUid = newUid()
   const calls = due.map(({ listener, proxy }) => callListener(client, 'createSuccess', connection, () => listener(id, proxy)))
   const ended = await settleWithin(systemClock, MAX_SETUP_WAIT_MS, () => Promise.all(calls))
+  if (!('value' in ended)) return warnOfSlowSetUp(client)
 
-  const failure = 'value' in ended ? ended.value.find(isSqlError) : undefined
+  const failure = ended.value.find(isSqlError)
   if (failure !== undefined) throw failure
+}
+
+function warnOfSlowSetUp(client: KnexClient): void {
+  if (warnedOfSlowSetUp.has(client)) return
+
+  warnedOfSlowSetUp.add(client)
+  client.logger.warn(
+    `a listener of createSuccess on Knex's pool has taken over ${MAX_SETUP_WAIT_MS} ms, so statements may run without its settings. ` +
+      'Set up connections in pool.afterCreate, which they always wait for. This is logged once',
+  )
 }
 
 /** For `acquireSuccess` and `release`, whose last argument is the connection. */
