@@ -66,7 +66,7 @@ groups:
 
       - alert: TidemarkWritesPossiblyLost
         # Without a superuser, one clean switchover can give `unknown` to every earlier author, whenever they return. So that verdict
-        # pages only after a week without it, or in the hour after a failover to another listed server.
+        # pages only after a week without it, or in the hour after a failover.
         expr: |
           (tidemark:possibly_lost:increase10m unless last_over_time(tidemark:possibly_lost:increase10m{verdict="unknown"}[7d] offset 10m))
           or

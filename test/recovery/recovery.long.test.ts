@@ -56,14 +56,23 @@ function testFailovers(engine: Engine): void {
 
       await Promise.all(all.map(traffic => traffic.addAuthor()))
       const losers = failover.fault === 'shutdown' ? [] : await writeWithoutReplication(provider, all)
+      const countsBefore = failoverCounts(applications)
       await failOver(provider, failover, all)
 
       expect(await problems(traffic => traffic.untilNormal()), 'after the last step').toEqual([])
       expect(await problems(traffic => traffic.untilIdle()), 'after the traffic').toEqual([])
       expect(await problems(traffic => unreportedMisses(provider, traffic))).toEqual([])
       expect(losers.map(browser => browser.hasHeardOfLoss)).not.toContain(false)
+
+      // The alert for the verdict `unknown` relies on this count. On MySQL, a new server at the same address looks like a restart.
+      const uncounted = failoverCounts(applications).filter((count, index) => count === countsBefore[index])
+      if (engine === 'postgres') expect(uncounted, 'counts that have missed the failover').toEqual([])
     })
   }
+}
+
+function failoverCounts(applications: readonly Application[]): number[] {
+  return applications.flatMap(({ db }) => db?.stats().failovers ?? [])
 }
 
 function startTraffic(application: Application, provider: Provider): Traffic {

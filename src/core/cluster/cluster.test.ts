@@ -688,6 +688,23 @@ describe('rule 8: there is one primary', () => {
     expect(stats.snapshot().failovers).toBe(1)
   })
 
+  test('each promotion behind the same address counts as one failover, and a restart as none', () => {
+    const cluster = newCluster()
+    const stats = new StatsCollector(cluster.name)
+    stats.open()
+    onTestFinished(() => stats.close())
+
+    const failoversAfter = (sentAt: number, epoch: number) => {
+      cluster.observe(cluster.node('p'), answer('primary', 100 + sentAt, sentAt, { epoch, incarnation: `life ${sentAt}` }))
+      return stats.snapshot().failovers
+    }
+
+    expect(failoversAfter(0, 1)).toBe(0)
+    expect(failoversAfter(10, 2)).toBe(1)
+    expect(failoversAfter(20, 2)).toBe(1)
+    expect(failoversAfter(30, 3)).toBe(2)
+  })
+
   test('an old primary that comes back is refused, however far its log is', () => {
     const cluster = clusterAt(100, 80)
     promote(cluster, 'r1', answer('primary', 85, 10, { epoch: 2 }))

@@ -38,7 +38,7 @@ import type { Node, NodeConfig, NodeProblem } from '../node/node.js'
 import { differenceOf, type NodeView, type NodeViews } from '../node/node-view.js'
 import { learnLag } from '../node/replay-lag.js'
 import { Ancestry } from '../position/failover-verdict.js'
-import { lineageOf, type Observation, splitTimeline } from '../position/timeline.js'
+import { isLater, lineageOf, type Observation, splitTimeline } from '../position/timeline.js'
 import { ClusterPositions } from './cluster-positions.js'
 
 export interface ClusterOptions {
@@ -464,7 +464,7 @@ export class Cluster extends ClusterPositions {
       this.#timelineSince = seen.sentAt
       this.ancestry = this.#ancestryOf(lineage, seen, before)
     }
-    const isNew = this.primary !== node
+    const isNew = this.primary !== node || isLater(lineage, this.lineage)
     const previous = this.#lastPrimary
     this.#lastPrimary = node
     this.primary = node

@@ -35,7 +35,7 @@ export interface Events {
   'tidemark:write': About & { readonly node: string; readonly position: string | undefined }
   /** A server became usable, or became unusable for the given reason. */
   'tidemark:node': About & { readonly node: string; readonly usable: boolean; readonly reason?: string; readonly cause?: unknown }
-  /** A server became the primary. `previous` is the former primary, which can be the same server after an outage. */
+  /** A server became the primary. `previous` is the former primary, whose name is the same after an outage, or if its address has moved. */
   'tidemark:primary': About & { readonly node: string; readonly previous: string | undefined; readonly lineage: string }
   /** A server was promoted while the primary kept running (split brain). Tidemark sends it neither reads nor writes. */
   'tidemark:stray': About & { readonly node: string; readonly primary: string; readonly lineage: string }

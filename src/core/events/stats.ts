@@ -4,6 +4,7 @@
  * The counts come from published events, so the code that serves queries does not know about them. The number
  * of different names is limited. So rungs or policies with ever new names cannot use up the memory.
  */
+import { isLater } from '../position/timeline.js'
 import { type Events, type Listeners, listen } from './events.js'
 import { Histogram, type HistogramSnapshot } from './histogram.js'
 import type { Outcome } from './outcome.js'
@@ -76,7 +77,7 @@ export interface Stats {
   readonly cache: { readonly fenced: Counts; readonly session: Counts }
   /** Reports of possibly lost writes, by {@link Verdict}. */
   readonly lostWrites: Counts
-  /** How often another server became the primary. */
+  /** How often another server became the primary. On PostgreSQL, that includes a promotion behind the same address. */
   readonly failovers: number
   /** Waits for the next primary: how many are in progress, and the results and total time of the others. Absent before the first. */
   readonly failoverWaits?: { readonly waiting: number; readonly byResult: Counts; readonly waitedMs: number }
@@ -152,6 +153,7 @@ export class StatsCollector {
   readonly #caches = { fenced: new Counter(), session: new Counter() }
   readonly #lost = new Counter()
   #failoverWaits: Stats['failoverWaits']
+  #primaryTimeline: string | undefined
   readonly #canaryReads = new Counter()
   readonly #canaryViolations = new Counter()
   readonly #canaryFailures = new Counter()
@@ -248,6 +250,13 @@ export class StatsCollector {
     if (possiblyLost) this.#plain.possiblyLost++
   }
 
+  /** At a hosted provider the primary keeps its address, so only the timeline shows a failover. */
+  #countFailover({ node, previous, lineage }: Events['tidemark:primary']): void {
+    const isOtherAddress = previous !== undefined && previous !== node
+    if (isOtherAddress || isLater(lineage, this.#primaryTimeline)) this.#plain.failovers++
+    this.#primaryTimeline = lineage
+  }
+
   #countFailoverWait({ state, waitedMs }: Events['tidemark:failover-wait']): void {
     const before: Stats['failoverWaits'] = this.#failoverWaits ?? { waiting: 0, byResult: {}, waitedMs: 0 }
     if (state === 'waiting') {
@@ -291,9 +300,7 @@ export class StatsCollector {
       'tidemark:quorum': ({ size }) => this.#quorums.add(String(size)),
       'tidemark:cache': ({ cache, result }) => this.#caches[cache].add(result),
       'tidemark:possibly-lost': ({ verdict }) => this.#lost.add(verdict),
-      'tidemark:primary': ({ node, previous }) => {
-        if (previous !== undefined && previous !== node) plain.failovers++
-      },
+      'tidemark:primary': event => this.#countFailover(event),
       'tidemark:failover-wait': event => this.#countFailoverWait(event),
       'tidemark:canary': ({ path, violated, failed }) => {
         if (failed !== undefined) this.#canaryFailures.add(path)
