@@ -8,6 +8,7 @@
  * | A replica sent another error                 | is retried on the primary, if that is up  | once (`replica-errors.ts`)   |
  * | The primary failed, and the fence is raised  | restarts its ladder with its own fence    | once per raise               |
  * | The primary that it waited for was replaced  | restarts its ladder with a new fence      | once per failover            |
+ * | A failover has put its fence in doubt        | restarts its ladder with a new fence      | once per failover            |
  * | The primary's WAL now ends before the fence  | restarts its ladder with a new fence      | once per restore             |
  * | Only a floor or a raise needs a dead primary | starts over without it                    | once per outage              |
  * | Not served, and the primary has gone         | waits for the next one, and starts over   | for `failoverWaitMs`         |
@@ -24,7 +25,7 @@ import { checkPrimary, rerouted } from '../execution/node-errors.js'
 import { isForReplicasOnly, type PrimaryRetry } from '../execution/replica-errors.js'
 import type { Node } from '../node/node.js'
 import { NotReadyError } from '../routing/degrade.js'
-import { type Fence, opens } from '../routing/fence.js'
+import { type Fence, isLeftMeanwhile, opens } from '../routing/fence.js'
 import { NotServedError } from '../routing/not-served-error.js'
 import { isReadable } from '../routing/pick-replica.js'
 import { usesPrimary } from '../routing/primary.js'
@@ -43,6 +44,8 @@ export class ReadFailures<L extends Lease, N extends EngineNode<L>> {
   #doubtsPrimary = false
   /** Where the primary's WAL was known to end when the fence was computed. */
   #walEnd: bigint | undefined
+  /** The primary's timeline at that time. */
+  #timeline: string | undefined
 
   constructor(parts: ReadingParts<L, N>, read: WantedRead) {
     this.#parts = parts
@@ -53,7 +56,7 @@ export class ReadFailures<L extends Lease, N extends EngineNode<L>> {
   prepare(walk: Walk): void {
     walk.slotWaitMs = this.#read.retry?.spentMs ?? 0
     walk.lost = this.#read.lost
-    this.#walEnd = this.#parts.context.cluster.log.newest
+    this.#noteNewFence()
     this.#skipFailedSetups(walk)
   }
 
@@ -97,7 +100,7 @@ export class ReadFailures<L extends Lease, N extends EngineNode<L>> {
     const { raise } = walk.request
 
     const hasFailedOver = walk.awaitedTimeline !== undefined && walk.awaitedTimeline !== cluster.lineage
-    if (hasFailedOver || isCutOffMeanwhile(walk.request.fence, this.#walEnd, cluster)) return () => this.#recomputeFence()
+    if (hasFailedOver || this.#isInDoubt(walk.request.fence)) return () => this.#recomputeFence()
 
     const mayLackPrimary = raise !== undefined && (this.#doubtsPrimary || !cluster.writable)
     return mayLackPrimary ? () => this.#lowerFence(walk, raise.withoutPrimary) : undefined
@@ -171,10 +174,27 @@ export class ReadFailures<L extends Lease, N extends EngineNode<L>> {
     walk.lost = lost
   }
 
+  #noteNewFence(): void {
+    const { log, lineage } = this.#parts.context.cluster
+    this.#walEnd = log.newest
+    this.#timeline = lineage
+  }
+
+  /**
+   * Whether a failover or a restore may have lost the fence's position since it was computed. Only computing a fence reads the
+   * timeline history, so a read that kept its old one would report a loss even if the write has survived.
+   */
+  #isInDoubt(fence: Fence): boolean {
+    const { cluster } = this.#parts.context
+    if (isCutOffMeanwhile(fence, this.#walEnd, cluster)) return true
+
+    return this.#timeline !== cluster.lineage && !fence.isLatest && isLeftMeanwhile(fence, cluster, undefined)
+  }
+
   /** Before the new primary serves, this checks which of the session's writes it has. */
   async #recomputeFence(): Promise<FenceChange> {
     const fence = await untilAborted(Promise.resolve(fenceFor(this.#read, this.#parts)), this.#read.options.signal)
-    this.#walEnd = this.#parts.context.cluster.log.newest
+    this.#noteNewFence()
     return { fence, cached: undefined }
   }
 
