@@ -137,6 +137,24 @@ describe.skipIf(chromiumMissing !== undefined)(`the page in Chromium${title}`, {
     await feed('ap').filter({ hasText: 'Calm' }).waitFor()
   })
 
+  test("the followers' reads do not count on Tidemark's card", async () => {
+    await open()
+    for (let post = 0; post < 3; post++) {
+      await page.request.post(`${url}/tidemark/photos?in=eu&then=us`, { form: { caption: 'Terns' } })
+    }
+
+    await expect
+      .poll(async () => {
+        const { scores } = await (await fetch(`${url}/state`)).json()
+        const { ownP50Ms, ownReads, localReads, localFollowerReads } = scores[2]
+        const percent = Math.round((100 * (localReads - localFollowerReads)) / ownReads)
+
+        const card = await page.locator('[data-policy=tidemark]').innerText()
+        return [`p50 ${ownP50Ms.toFixed(1)} ms`, `${percent}% local`].filter(text => !card.includes(text))
+      })
+      .toEqual([])
+  })
+
   test("links to each region's dashboard, which shows the lag from the others", async () => {
     await open()
     const [dashboard] = await Promise.all([

@@ -37,6 +37,8 @@ export interface Score<Name extends string = string> {
   /** The median time of the newest {@link LATENCIES} reads (`p99Ms`: the 99th percentile). `null` before the third read. */
   readonly p50Ms: number | null
   readonly p99Ms: number | null
+  /** As `p50Ms`, for the reads of authors who have already posted. */
+  readonly ownP50Ms: number | null
   /** The median time of the newest {@link LATENCIES} writes. `null` before the third write. */
   readonly writeP50Ms: number | null
   /** Reads that the current primary served. */
@@ -84,7 +86,10 @@ export class Scoreboard<Name extends string = string> {
     tally.reads++
     tally.byNode[node] = (tally.byNode[node] ?? 0) + 1
     if (!byAuthor) tally.byNodeForFollowers[node] = (tally.byNodeForFollowers[node] ?? 0) + 1
-    if (byAuthor) tally.ownReads++
+    if (byAuthor) {
+      tally.ownLatencies[tally.ownReads % LATENCIES] = elapsedMs
+      tally.ownReads++
+    }
     if (missed) tally.violations++
     if (lossReported) tally.lostWritesReported++
     if (onPrimary) tally.primaryReads++
@@ -95,6 +100,7 @@ export class Scoreboard<Name extends string = string> {
   score(name: Name): Score<Name> {
     const tally = this.#tallies.get(name)!
     const sorted = tally.latencies.toSorted((a, b) => a - b)
+    const sortedOwn = tally.ownLatencies.toSorted((a, b) => a - b)
     const sortedWrites = tally.writeLatencies.toSorted((a, b) => a - b)
     return {
       name,
@@ -108,6 +114,7 @@ export class Scoreboard<Name extends string = string> {
       localFollowerReads: tally.localFollowerReads,
       p50Ms: percentile(sorted, 50),
       p99Ms: percentile(sorted, 99),
+      ownP50Ms: percentile(sortedOwn, 50),
       writeP50Ms: percentile(sortedWrites, 50),
       primaryReads: tally.primaryReads,
       lostWritesReported: tally.lostWritesReported,
@@ -131,6 +138,7 @@ class Tally {
   localReads = 0
   localFollowerReads = 0
   readonly latencies: number[] = []
+  readonly ownLatencies: number[] = []
   readonly writeLatencies: number[] = []
   readonly byNode: Record<string, number>
   readonly byNodeForFollowers: Record<string, number>

@@ -116,11 +116,15 @@ function alertOf(region, { lagMs, alertsFrom }) {
   return `Alert in ${CITIES[region]}: replication from ${citiesOf(alertsFrom)} ${state}.`
 }
 
+/** Counts only the author's reads. All followers read through Tidemark, so their quick, local reads would flatter its card. */
+function showScore(score) {
+  const { name, ownReads, ownP50Ms, localReads, localFollowerReads } = score
+  const set = showCounts(find(`[data-policy=${name}]`), { ...score, p50Ms: ownP50Ms })
+  set('share', ownReads === 0 ? '' : `${Math.round((100 * (localReads - localFollowerReads)) / ownReads)}% local`)
+}
+
 function showState({ unplugged, stopped, health, scores }) {
-  for (const score of scores) {
-    const set = showCounts(find(`[data-policy=${score.name}]`), score)
-    set('share', score.reads === 0 ? '' : `${Math.round((100 * score.localReads) / score.reads)}% local`)
-  }
+  for (const score of scores) showScore(score)
   for (const region of regions) {
     const isCut = unplugged.includes(region)
     const button = find(`.followers [data-region=${region}] [data-plug]`)

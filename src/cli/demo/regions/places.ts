@@ -26,3 +26,6 @@ export const ROUND_TRIPS: readonly { readonly ends: readonly [Region, Region]; r
   { ends: ['eu', 'ap'], ms: 158 },
   { ends: ['us', 'ap'], ms: 216 },
 ]
+
+/** Without it, a busy machine can take longer for a request than for replication, and no policy would miss a write. */
+export const REPLICA_LAG_MS = 200

@@ -6,12 +6,9 @@ import { type Regions, startRegions } from '../../../testing/index.js'
 import type { StartOptions } from '../demo.js'
 import type { Policy } from '../policies.js'
 import { CONVERGE_SQL } from './converge-sql.js'
-import { REGIONS, type Region, ROUND_TRIPS } from './places.js'
+import { REGIONS, REPLICA_LAG_MS, type Region, ROUND_TRIPS } from './places.js'
 import type { RegionHealth } from './region-monitoring.js'
 import { POLICIES, type PolicyName, RegionPolicies } from './region-policies.js'
-
-/** Without it, a busy machine can take longer for a request than for replication, and no policy would miss a write. */
-const REPLICA_LAG_MS = 200
 
 /**
  * The servers of the demo with three regions, with realistic network delays between the regions. Each region also has

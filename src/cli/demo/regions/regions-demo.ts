@@ -6,7 +6,7 @@ import type { Demo, OnceOptions, Report, StartOptions } from '../demo.js'
 import { missed, times } from '../replicas-demo.js'
 import type { Score } from '../scoreboard.js'
 import { evaluateJourneys, runJourneys } from './journey.js'
-import { PLACES, REGIONS, ROUND_TRIPS } from './places.js'
+import { PLACES, REGIONS, REPLICA_LAG_MS, ROUND_TRIPS } from './places.js'
 import { RegionsBackend } from './regions-backend.js'
 import { RegionsServer } from './regions-server.js'
 
@@ -36,7 +36,7 @@ export class RegionsDemo implements Demo {
 
   get about(): string {
     const distances = ROUND_TRIPS.map(({ ends, ms }) => `${ends.map(region => PLACES[region].city).join('–')} ${ms} ms`)
-    return `${count(REGIONS.length, 'region')} that take writes. Round trips: ${distances.join(', ')}.`
+    return `${count(REGIONS.length, 'region')} that take writes. Round trips: ${distances.join(', ')}. Replicas lag by ${REPLICA_LAG_MS} ms.`
   }
 
   async runOnce(options: OnceOptions): Promise<Report> {

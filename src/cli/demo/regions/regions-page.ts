@@ -3,7 +3,7 @@ import { type Html, html } from '../html.js'
 import { page } from '../pages.js'
 import type { Score } from '../scoreboard.js'
 import { MAX_CAPTION_LENGTH } from '../visitor.js'
-import { HOME, PLACES, REGIONS, type Region, ROUND_TRIPS } from './places.js'
+import { HOME, PLACES, REGIONS, REPLICA_LAG_MS, type Region, ROUND_TRIPS } from './places.js'
 import type { RegionHealth } from './region-monitoring.js'
 import type { PolicyName } from './region-policies.js'
 import { HEIGHT, landPath, pointOf, routeBetween, WIDTH } from './world.js'
@@ -11,7 +11,7 @@ import { HEIGHT, landPath, pointOf, routeBetween, WIDTH } from './world.js'
 const ABOUT: Readonly<Record<PolicyName, { readonly title: string; readonly text: string }>> = {
   'nearest-replica': {
     title: 'Nearest replica',
-    text: 'Served by her region',
+    text: `Served by her region’s replica, ${REPLICA_LAG_MS} ms behind`,
   },
   'home-region': {
     title: `Always ${PLACES[HOME].city}`,
