@@ -155,17 +155,26 @@ describe('the page', () => {
     expect(await visitor.get(`/dashboard/${name}/`)).toContain('Topology')
   })
 
-  test.each(['sessions', 'commit-wait'])('the dashboard with %s has a canary, and no warning about mixed modes', async name => {
-    const events = await fetch(`${url}/dashboard/${name}/events`)
-    let seen = ''
-    for await (const chunk of events.body!.pipeThrough(new TextDecoderStream())) {
-      seen += chunk
-      if (/"canaryReads":[1-9].*\n/.test(seen)) break
-    }
+  test.each(['sessions', 'commit-wait'])(
+    'the dashboard with %s has a canary, and reports no mixed modes or tokens',
+    async name => {
+      const author = new Browser(url, NO_SIGNAL)
+      for (const policy of ['tidemark', 'commit wait']) {
+        await settings({ policy })
+        await author.post('/photos', { caption: 'Both ways' })
+      }
 
-    expect(seen).toMatch(/"violations":0,"canaryReads":[1-9]/)
-    expect(seen).not.toContain('without commit wait')
-  })
+      const events = await fetch(`${url}/dashboard/${name}/events`)
+      let seen = ''
+      for await (const chunk of events.body!.pipeThrough(new TextDecoderStream())) {
+        seen += chunk
+        if (/"canaryReads":[1-9].*\n/.test(seen)) break
+      }
+
+      expect(seen).toMatch(/"violations":0,"canaryReads":[1-9]/)
+      expect(seen).not.toMatch(/without commit wait|unknown-key/)
+    },
+  )
 
   test('a photo posted under one policy is not held against another', async () => {
     await settings({ policy: 'any replica', reset: '1' })

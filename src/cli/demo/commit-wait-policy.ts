@@ -14,5 +14,6 @@ export const COMMIT_WAIT_CONFIG = {
 } as const satisfies Partial<ToolConfig>
 
 export function commitWaitPolicy(db: ToolDatabase): Policy<PolicyName> {
-  return { name: 'commit wait', listener: throughTidemark(db) }
+  // With the default name, it would get and reject the tokens of the sessions' cluster.
+  return { name: 'commit wait', listener: throughTidemark(db, 'commit-wait') }
 }

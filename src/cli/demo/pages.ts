@@ -46,7 +46,7 @@ const ABOUT: Readonly<Record<PolicyName, { readonly title: string; readonly text
   tidemark: { title: 'Tidemark: sessions', text: '' },
   'commit wait': {
     title: 'Tidemark: commit wait',
-    text: 'A post waits for the replicas, for about 100 ms at most. With more lag, reads move to the primary.',
+    text: 'A post waits up to about 100 ms for the replicas. With more lag, reads move to the primary. Runs on a second cluster.',
   },
 }
 

@@ -67,9 +67,9 @@ export class TidemarkPolicy implements Policy {
  * Makes a request handler read and write through Tidemark. An application needs no more than this: the middleware, and a
  * session instead of a connection pool.
  */
-export function throughTidemark(db: ToolDatabase): (handler: StoreHandler) => RequestListener {
+export function throughTidemark(db: ToolDatabase, cookieName = 'tidemark'): (handler: StoreHandler) => RequestListener {
   // With `user`, a token and the values in the session cache belong to one author only.
-  const middleware = readYourWrites(db, { user: req => visitorOf(req).author })
+  const middleware = readYourWrites(db, { user: req => visitorOf(req).author, cookie: { name: cookieName } })
   return handler =>
     middleware((req, res) => {
       const session = sessionOf(db, req)
