@@ -54,12 +54,14 @@ export function sharingRoutes(db: Tidemark, notifier: Notifier): Router {
   const orm = drizzle(db.pool)
   const router = checkedRouter()
 
-  router.post('/albums/:album/:id/share', async (req, res) => {
+  router.post('/albums/:album/:id/share', async (req, res, next) => {
     const { album, id } = req.params
     const share = () => orm.update(photos).set({ shared: true }).where(isPhoto(album, id))
 
     const writePolicy = appliedOn('all', { timeoutMs: 30_000 })
-    await db.withOptions({ scope: `album:${album}`, writePolicy }, share)
+    const { rowCount } = await db.withOptions({ scope: `album:${album}`, writePolicy }, share)
+    if (rowCount === 0) return next()
+
     await notifier.announce(Number(id))
     res.redirect(303, '/notifications')
   })

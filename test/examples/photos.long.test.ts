@@ -95,6 +95,11 @@ describe.skipIf(chromiumMissing)('the photo app', () => {
 
     expect(await page.getByRole('listitem').innerText()).toBe(`Shared with you: ${caption}`)
   })
+
+  test('a photo that does not exist cannot be shared', async () => {
+    const response = await page.request.post(new URL('/albums/coast/999/share', page.url()).href)
+    expect(response.status()).toBe(404)
+  })
 })
 
 test('npm run photos starts the app with its own cluster', async () => {
