@@ -97,6 +97,7 @@ describe.skipIf(chromiumMissing)('the photo app', () => {
   })
 
   test('a photo that does not exist cannot be shared', async () => {
+    await cluster.resume(REPLICA)
     const response = await page.request.post(new URL('/albums/harbour/999/share', page.url()).href)
     expect(response.status()).toBe(404)
   })
