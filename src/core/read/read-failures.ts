@@ -8,7 +8,7 @@
  * | A replica sent another error                 | is retried on the primary, if that is up  | once (`replica-errors.ts`)   |
  * | The primary failed, and the fence is raised  | restarts its ladder with its own fence    | once per raise               |
  * | The primary that it waited for was replaced  | restarts its ladder with a new fence      | once per failover            |
- * | A failover has put its fence in doubt        | restarts its ladder with a new fence      | once per failover            |
+ * | A failover has put its fence in doubt        | reads the history, restarts its ladder    | once per failover            |
  * | The primary's WAL now ends before the fence  | restarts its ladder with a new fence      | once per restore             |
  * | Only a floor or a raise needs a dead primary | starts over without it                    | once per outage              |
  * | Not served, and the primary has gone         | waits for the next one, and starts over   | for `failoverWaitMs`         |
@@ -24,8 +24,9 @@ import { isLostExecution, LostExecutions } from '../execution/lost-executions.js
 import { checkPrimary, rerouted } from '../execution/node-errors.js'
 import { isForReplicasOnly, type PrimaryRetry } from '../execution/replica-errors.js'
 import type { Node } from '../node/node.js'
+import { Position } from '../position/position.js'
 import { NotReadyError } from '../routing/degrade.js'
-import { type Fence, isLeftMeanwhile, opens } from '../routing/fence.js'
+import { entriesOf, type Fence, isLeftMeanwhile, opens } from '../routing/fence.js'
 import { NotServedError } from '../routing/not-served-error.js'
 import { isReadable } from '../routing/pick-replica.js'
 import { usesPrimary } from '../routing/primary.js'
@@ -44,7 +45,7 @@ export class ReadFailures<L extends Lease, N extends EngineNode<L>> {
   #doubtsPrimary = false
   /** Where the primary's WAL was known to end when the fence was computed. */
   #walEnd: bigint | undefined
-  /** The primary's timeline at that time. */
+  /** The primary's timeline when the fence was last compared with its history. */
   #timeline: string | undefined
 
   constructor(parts: ReadingParts<L, N>, read: WantedRead) {
@@ -97,10 +98,13 @@ export class ReadFailures<L extends Lease, N extends EngineNode<L>> {
   /** Returns a restart if the primary's failure has outdated the read's fence. */
   checkFence(walk: Walk): Restart | undefined {
     const { cluster } = this.#parts.context
-    const { raise } = walk.request
+    const { fence, raise } = walk.request
 
     const hasFailedOver = walk.awaitedTimeline !== undefined && walk.awaitedTimeline !== cluster.lineage
-    if (hasFailedOver || this.#isInDoubt(walk.request.fence)) return () => this.#recomputeFence()
+    if (hasFailedOver || isCutOffMeanwhile(fence, this.#walEnd, cluster)) return () => this.#recomputeFence()
+
+    const isInDoubt = this.#timeline !== cluster.lineage && !fence.isLatest && isLeftMeanwhile(fence, cluster, undefined)
+    if (isInDoubt && fence.kind === 'at') return () => this.#readHistory(walk, Position.of(entriesOf(fence)))
 
     const mayLackPrimary = raise !== undefined && (this.#doubtsPrimary || !cluster.writable)
     return mayLackPrimary ? () => this.#lowerFence(walk, raise.withoutPrimary) : undefined
@@ -181,14 +185,16 @@ export class ReadFailures<L extends Lease, N extends EngineNode<L>> {
   }
 
   /**
-   * Whether a failover or a restore may have lost the fence's position since it was computed. Only computing a fence reads the
-   * timeline history, so a read that kept its old one would report a loss even if the write has survived.
+   * Without the new timeline's history, the outcome would say `possiblyLost` even if the write has survived. The read keeps its
+   * fence, because a new one would fail it under `lostWrites: 'error'` whenever a busy new primary sends the history too late.
    */
-  #isInDoubt(fence: Fence): boolean {
-    const { cluster } = this.#parts.context
-    if (isCutOffMeanwhile(fence, this.#walEnd, cluster)) return true
+  async #readHistory(walk: Walk, position: Position): Promise<FenceChange> {
+    const { cluster, lostWriteDetector } = this.#parts.context
+    const { fence, raise, signal } = walk.request
 
-    return this.#timeline !== cluster.lineage && !fence.isLatest && isLeftMeanwhile(fence, cluster, undefined)
+    this.#timeline = cluster.lineage
+    await untilAborted(Promise.resolve(lostWriteDetector.preparePosition(position)), signal)
+    return { fence, raise }
   }
 
   /** Before the new primary serves, this checks which of the session's writes it has. */

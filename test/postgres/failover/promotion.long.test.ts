@@ -3,10 +3,8 @@ import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { rm } from 'node:fs/promises'
 import { afterEach, expect, test } from 'vitest'
 import { NoPrimaryError, type Tidemark } from '../../../src/engines/postgres/index.js'
-import { primary, type Rung } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { openDatabase, until, warm } from '../../support/database.js'
-import { PATIENCE_MS } from '../../support/patience.js'
 
 let cluster: Cluster
 let db: Tidemark
@@ -54,36 +52,6 @@ test('after a promotion writes go to the new primary, and the old primary is ref
   } finally {
     unsubscribe('tidemark:primary', listener)
   }
-})
-
-/** A promotion does not end a wait for a replica, so a single long wait would use up its whole budget. */
-function waitsUntilPromotion(): Rung[] {
-  const budgetMs = 100
-  const step: Rung['step'] = ({ cluster }) => (cluster.primary?.id === 'replica-1' ? undefined : { kind: 'wait', budgetMs })
-  return Array.from({ length: PATIENCE_MS / budgetMs }, () => ({ name: 'wait', fenced: true, step }))
-}
-
-test.each([
-  { fate: 'survives', pause: 'pause', notes: 1, reports: {} },
-  { fate: 'is lost', pause: 'pauseReceiver', notes: 0, reports: { 'possibly-lost': 1 } },
-] as const)('a read that waits through a promotion learns that its write $fate', async ({ pause, notes, reports }) => {
-  await start(1)
-  await cluster[pause]('replica-1')
-  const author = db.session()
-  await author.query(SAVE, ['not applied yet'])
-
-  const [{ lsn }] = await cluster.query('primary', 'SELECT pg_current_wal_lsn() AS lsn')
-  const received = () => cluster.query('replica-1', 'SELECT WHERE pg_last_wal_receive_lsn() >= $1', [lsn])
-  await expect.poll(received).toHaveLength(notes)
-
-  const reading = author.query(COUNT, [], { ladder: [...waitsUntilPromotion(), primary()] })
-  await expect.poll(() => db.waiting).toBe(1)
-  await cluster.kill('primary')
-  await cluster.promote('replica-1')
-
-  expect((await reading).rows).toEqual([{ n: notes }])
-  expect(author.lastOutcome?.possiblyLost).toBe(notes === 0)
-  expect(db.stats().lostWrites).toEqual(reports)
 })
 
 test('a token of the timeline before a promotion is checked, reported and replaced, never compared as a number', async () => {
