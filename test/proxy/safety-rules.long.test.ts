@@ -82,6 +82,7 @@ test('a read sees the uncommitted write of its own request', async () => {
   await client.until('C')
   client.send(...extended(look(1)), SYNC)
   expect(await client.until()).toContain('D 1')
+  expect(await client.value('show tidemark.last')).toMatch(/^primary .* an earlier part of the request ran there/)
 })
 
 test('a write behind a failed Parse does not run', async () => {
