@@ -11,6 +11,7 @@ import { CompiledCli } from './compiled-cli.js'
 /** PostgreSQL refuses to run as root, so the programs must then be readable for other users. */
 const SERVER_USER = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : undefined
 
+/** `postgres-19/package.json` lists only the builds for Linux. */
 const HAS_BUILD = process.platform === 'linux'
 
 async function installPostgres(): Promise<string> {
