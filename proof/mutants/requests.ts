@@ -71,8 +71,8 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/http/response/redirect-token.ts', [
     [
       'redirect-forgets-read',
-      'user, isPrecaution: true',
-      'user, isPrecaution: false',
+      'user, isOfRedirect: true',
+      'user, isOfRedirect: false',
       redirect('the page behind a 303 sees what the POST has found'),
     ],
     [
@@ -108,7 +108,7 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/core/session/accept-tokens.ts', [
     [
       'redirect-is-write',
-      'carried.isPrecaution === true',
+      'carried.isOfRedirect === true',
       'false',
       byHeader('is served in an outage, and loses no write in a failover'),
     ],

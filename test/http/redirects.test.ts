@@ -157,7 +157,7 @@ describe.each(CLIENTS)('%s', (_, client) => {
 
 test('the token of a redirect ends when the replicas have the row, and not by its age', async () => {
   const { cluster, visitor, pass, submit, page } = await newShop({}, { byHeader: true })
-  const flags = () => visitor.tokens.all().map(token => readToken(token)?.isPrecaution === true)
+  const flags = () => visitor.tokens.all().map(token => readToken(token)?.isOfRedirect === true)
   await submit()
   await pass(120_000)
   await page()

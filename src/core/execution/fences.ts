@@ -48,7 +48,7 @@ export class Fences<L extends Lease, N extends EngineNode<L>> {
   /** As {@link of}, for a read that the ladder routes by the session's positions alone. */
   forLadder(session: Session, scopes: readonly ScopeId[] | undefined, signal: AbortSignal | undefined): Fence | Promise<Fence> {
     const fence = this.of(session, scopes, signal)
-    if (!session.isStored && session.causal.expired === undefined) return fence
+    if (!session.isStored && session.causal.timedFloor === undefined) return fence
 
     const { cluster } = this.#context
     endAppliedRedirect(session, cluster)

@@ -28,9 +28,9 @@ export interface SettlingContext {
  * Ends within the monitor's time-out; never rejects.
  */
 export function settleByPrimary(session: Session, context: SettlingContext): Promise<void> | undefined {
-  const { doubts, expired, needsOnlyFloor } = session.causal
+  const { doubts, timedFloor, needsOnlyFloor } = session.causal
   return pollPrimary(context, position => {
-    if (expired !== undefined && needsOnlyFloor) expired.queriedPosition = position
+    if (timedFloor !== undefined && needsOnlyFloor) timedFloor.queriedPosition = position
     else session.settle(position, doubts)
   })
 }

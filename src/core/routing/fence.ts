@@ -44,8 +44,8 @@ export type Fence = FenceKind & {
   /** @internal If the floor is `dropped`: the fence that includes it. */
   readonly withFloor?: Fence
   readonly isLatest?: true
-  /** @internal The kind is `primary` for lack of a certain token, and not for `latest`: see `quorum.ts`. */
-  readonly lacksOnlyToken?: true
+  /** @internal The kind is `primary` because the session is uncertain, so a quorum may serve in an outage: see `quorum.ts`. */
+  readonly acceptsQuorum?: true
   readonly incarnations?: ReadonlyMap<Node, string | undefined> | undefined
 }
 

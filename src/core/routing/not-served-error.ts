@@ -60,7 +60,7 @@ function whyNotPrimary({ request, excluded, primaryCause, reroutes, isLastResort
 }
 
 function whyNoQuorum({ request: { fence, ladder }, whyNoQuorum }: Walk): string | undefined {
-  const wasSkipped = fence.kind === 'primary' && !fence.lacksOnlyToken && ladder.some(isQuorum)
+  const wasSkipped = fence.kind === 'primary' && !fence.acceptsQuorum && ladder.some(isQuorum)
   return wasSkipped ? 'it must also see commits that no quorum has acknowledged' : whyNoQuorum
 }
 

@@ -23,7 +23,7 @@ export function outcomeOf(walk: Walk, node: Node | undefined, rung: Rung, cluste
   const possiblyLost = fence.kind === 'possibly-lost' || isLeftMeanwhile(fence, cluster, node)
   const fallback = fallbackReason(walk, node, rung, cluster)
   const { maxLagMs = Number.POSITIVE_INFINITY } = rung
-  const lacksPrimary = fence.lacksOnlyToken && isQuorum(rung)
+  const lacksPrimary = fence.acceptsQuorum && isQuorum(rung)
   const mayLackWrites = possiblyLost || lacksPrimary || fence.lacksAbroad || fence.floor === 'dropped'
   const outcome: Outcome = {
     node: node?.id ?? SESSION_CACHE,

@@ -96,7 +96,7 @@ export function quorum(size: number | 'majority' = 'majority', options: QuorumOp
     },
     check: cluster => checkSize(sizeOf(cluster.nodes.length), cluster),
     step({ cluster, fence, excluded, writeQuorum, turn }): Step {
-      const standsInForPrimary = fence.lacksOnlyToken && !cluster.writable && !allowPartial
+      const standsInForPrimary = fence.acceptsQuorum && !cluster.writable && !allowPartial
       if ((fence.kind === 'primary' && !standsInForPrimary) || fence.kind === 'possibly-lost') return undefined
 
       const nodeCount = cluster.nodes.length

@@ -1,6 +1,6 @@
 /**
  * Turns the token of a redirect (`http/response/redirect-token.ts`) into a floor. The client's reads then need a position that
- * the primary reported after the redirect. That position stands still, and never counts as a write (`expired-writes.ts`).
+ * the primary reported after the redirect. That position stands still, and never counts as a write (`timed-floor.ts`).
  *
  * **Why the issue time is not enough.** It is by another host's clock. If ours is ahead, a position that seems later than the
  * redirect may lack its row. A fixed margin would keep the client on the primary for that long.
@@ -16,7 +16,7 @@
 import type { Cluster } from '../cluster/cluster.js'
 import type { ConsistencyToken, TokenCodec } from '../token/codec.js'
 import { type Guarantee, type History, neededBy } from '../token/history.js'
-import type { ExpiredWrites } from './expired-writes.js'
+import type { TimedFloor } from './timed-floor.js'
 
 const MAX_CLOCK_SKEW_MS = 60_000
 
@@ -30,7 +30,7 @@ export interface Redirect {
 
 /** The part of a session that is used here. */
 interface Redirected {
-  readonly causal: { redirect: Redirect | undefined; readonly expired: ExpiredWrites | undefined }
+  readonly causal: { redirect: Redirect | undefined; readonly timedFloor: TimedFloor | undefined }
   readonly guarantee: Guarantee
   readonly codec: TokenCodec
 }
@@ -51,7 +51,7 @@ export function inheritedRedirect({ causal, guarantee }: Redirected, history: Hi
   if (causal.redirect === undefined) return undefined
 
   const isUncertain = history.uncertain || history.lateUntil !== undefined
-  const floor = causal.expired?.floor
+  const floor = causal.timedFloor?.floor
   const hasFloor = floor !== undefined && neededBy(history, guarantee, []).includes(floor)
   return isUncertain || hasFloor ? undefined : causal.redirect
 }
@@ -60,7 +60,7 @@ export function inheritedRedirect({ causal, guarantee }: Redirected, history: Hi
 export function endAppliedRedirect({ causal, codec }: Redirected, { nodes, primary }: Cluster): void {
   if (causal.redirect === undefined || codec.now() - causal.redirect.before < MAX_CLOCK_SKEW_MS) return
 
-  const floor = causal.expired?.floor
+  const floor = causal.timedFloor?.floor
   const replicas = nodes.filter(node => node !== primary)
   if (floor === undefined || replicas.length === 0 || replicas.some(node => node.balanced)) return
 

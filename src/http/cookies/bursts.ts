@@ -172,7 +172,7 @@ export function emptyToken({ codec }: Session): string {
 
 /** Whether {@link emptyToken} is among the `held` tokens in place of `token`. */
 export function hasEmptyTokenFor(token: string, held: readonly string[]): boolean {
-  return held.some(each => readToken(each)?.issuedAt === 0) && readToken(token)?.isPrecaution === true
+  return held.some(each => readToken(each)?.issuedAt === 0) && readToken(token)?.isOfRedirect === true
 }
 
 function somewhereIn({ entries }: Position): Position {

@@ -17,7 +17,7 @@ import { EMPTY_HISTORY, type History, joinHistories, UNCERTAIN_HISTORY } from '.
 
 export type PositionAfter = (time: number) => Position | undefined
 
-export class ExpiredWrites {
+export class TimedFloor {
   /** Milliseconds since 1970. Never in the future. */
   readonly before: number
   /** The primary's answer to a query that the session has sent. */
@@ -53,6 +53,6 @@ export class ExpiredWrites {
 }
 
 /** The one of two that covers both. */
-export function laterOf(a: ExpiredWrites | undefined, b: ExpiredWrites | undefined): ExpiredWrites | undefined {
+export function laterOf(a: TimedFloor | undefined, b: TimedFloor | undefined): TimedFloor | undefined {
   return a === undefined || (b !== undefined && b.before > a.before) ? b : a
 }
