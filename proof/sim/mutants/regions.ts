@@ -65,7 +65,7 @@ export const REGION_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/core/execution/fences.js',
-        find: 'session.causal.lacksEarlier = session.causal.lacksAbroad || !hasAll;',
+        find: 'session.causal.beforeWrite(hasAll);',
         replace: '',
       },
     ],

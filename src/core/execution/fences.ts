@@ -48,10 +48,10 @@ export class Fences<L extends Lease, N extends EngineNode<L>> {
   /** As {@link of}, for a read that the ladder routes by the session's positions alone. */
   forLadder(session: Session, scopes: readonly ScopeId[] | undefined, signal: AbortSignal | undefined): Fence | Promise<Fence> {
     const fence = this.of(session, scopes, signal)
-    if (!session.isStored && session.causal.timedFloor === undefined) return fence
+    if (!session.isStored && session.causal.floors.isEmpty) return fence
 
     const { cluster } = this.#context
-    endAppliedRedirect(session, cluster)
+    endAppliedRedirect(session.causal.floors, session.codec, cluster)
 
     if (fence instanceof Promise) return fence.then(known => withFloor(known, session, cluster, scopes))
     return withFloor(fence, session, cluster, scopes)
@@ -83,7 +83,7 @@ export class Fences<L extends Lease, N extends EngineNode<L>> {
    */
   async reportLossBeforeWrite(session: Session, hasAll: boolean, signal: AbortSignal | undefined): Promise<void> {
     // A write that a failover in another region may have cut off can still arrive, and meet this one.
-    session.causal.lacksEarlier = session.causal.lacksAbroad || !hasAll
+    session.causal.beforeWrite(hasAll)
     if (hasAll || this.#context.lostWrites !== 'error') return
     await this.of(session, undefined, signal)
     throw new NotArrivedError()

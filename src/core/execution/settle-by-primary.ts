@@ -28,9 +28,11 @@ export interface SettlingContext {
  * Ends within the monitor's time-out; never rejects.
  */
 export function settleByPrimary(session: Session, context: SettlingContext): Promise<void> | undefined {
-  const { doubts, timedFloor, needsOnlyFloor } = session.causal
+  const { doubts, floors, needsOnlyFloor } = session.causal
+  // A floor that is added later may be newer than the answer.
+  const { timed } = floors
   return pollPrimary(context, position => {
-    if (timedFloor !== undefined && needsOnlyFloor) timedFloor.queriedPosition = position
+    if (needsOnlyFloor) timed?.noteAnswer(position)
     else session.settle(position, doubts)
   })
 }

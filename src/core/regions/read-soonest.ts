@@ -74,7 +74,7 @@ class ReadInRegions<R> {
     this.#regions = context.regions!
     this.#signal = signal === undefined ? this.#answered.signal : AbortSignal.any([signal, this.#answered.signal])
     this.#startedAt = context.clock.now()
-    this.#required = session.causal.withExpired(session.history)
+    this.#required = session.causal.floors.addTimedTo(session.history)
     this.#known = knownHistory(session)
   }
 

@@ -318,9 +318,8 @@ export class Regions {
 /** A session's history without the positions that are only a precaution. Monotonic reads cannot tell those from rows seen. */
 export function knownHistory(session: Session): History {
   const { causal, guarantee } = session
-  const history = causal.withoutFloor ?? causal.history
-  const precautions = guarantee === 'monotonic-reads' ? SOMEWHERE : SOMEWHERE.join(history.reads)
-  return mapHistory(history, position => position.without(precautions))
+  const precautions = guarantee === 'monotonic-reads' ? SOMEWHERE : SOMEWHERE.join(causal.own.reads)
+  return mapHistory(causal.own, position => position.without(precautions))
 }
 
 const NOWHERE: Located = { position: Position.zero, lost: Position.zero }

@@ -14,9 +14,9 @@
  * **Known limit.** Two hosts can issue the same token, if their clocks show the same millisecond. The earlier one's floor counts.
  */
 import type { Cluster } from '../cluster/cluster.js'
+import type { Position } from '../position/position.js'
 import type { ConsistencyToken, TokenCodec } from '../token/codec.js'
 import { type Guarantee, type History, neededBy } from '../token/history.js'
-import type { TimedFloor } from './timed-floor.js'
 
 const MAX_CLOCK_SKEW_MS = 60_000
 
@@ -28,11 +28,11 @@ export interface Redirect {
   readonly before: number
 }
 
-/** The part of a session that is used here. */
-interface Redirected {
-  readonly causal: { redirect: Redirect | undefined; readonly timedFloor: TimedFloor | undefined }
-  readonly guarantee: Guarantee
-  readonly codec: TokenCodec
+/** The part of a session's floors that is used here. */
+interface RedirectFloors {
+  readonly redirect: Redirect | undefined
+  readonly timed: { readonly floor: Position | undefined } | undefined
+  endRedirect(): void
 }
 
 /** `token` must have been verified. */
@@ -47,23 +47,23 @@ export function joinRedirects(a: Redirect | undefined, b: Redirect | undefined):
 }
 
 /** The redirect that a token with this history must pass on. `undefined`: its reader sees as much anyway. */
-export function inheritedRedirect({ causal, guarantee }: Redirected, history: History): Redirect | undefined {
-  if (causal.redirect === undefined) return undefined
+export function inheritedRedirect(floors: RedirectFloors, history: History, guarantee: Guarantee): Redirect | undefined {
+  if (floors.redirect === undefined) return undefined
 
   const isUncertain = history.uncertain || history.lateUntil !== undefined
-  const floor = causal.timedFloor?.floor
+  const floor = floors.timed?.floor
   const hasFloor = floor !== undefined && neededBy(history, guarantee, []).includes(floor)
-  return isUncertain || hasFloor ? undefined : causal.redirect
+  return isUncertain || hasFloor ? undefined : floors.redirect
 }
 
 /** Ends the session's redirect once all replicas have its floor. A recent one stays, since other processes may use other replicas. */
-export function endAppliedRedirect({ causal, codec }: Redirected, { nodes, primary }: Cluster): void {
-  if (causal.redirect === undefined || codec.now() - causal.redirect.before < MAX_CLOCK_SKEW_MS) return
+export function endAppliedRedirect(floors: RedirectFloors, codec: TokenCodec, { nodes, primary }: Cluster): void {
+  if (floors.redirect === undefined || codec.now() - floors.redirect.before < MAX_CLOCK_SKEW_MS) return
 
-  const floor = causal.timedFloor?.floor
+  const floor = floors.timed?.floor
   const replicas = nodes.filter(node => node !== primary)
   if (floor === undefined || replicas.length === 0 || replicas.some(node => node.balanced)) return
 
   const isApplied = replicas.every(node => floor.entries.every(({ lineage, offset }) => node.hasApplied(lineage, offset)))
-  if (isApplied) causal.redirect = undefined
+  if (isApplied) floors.endRedirect()
 }

@@ -21,7 +21,7 @@ export class TimedFloor {
   /** Milliseconds since 1970. Never in the future. */
   readonly before: number
   /** The primary's answer to a query that the session has sent. */
-  queriedPosition: Position | undefined
+  #queriedPosition: Position | undefined
   readonly #positionAfter: PositionAfter | undefined
   #joined: { readonly of: History; readonly floor: Position | undefined; readonly history: History } | undefined
 
@@ -32,7 +32,12 @@ export class TimedFloor {
 
   /** `undefined`: no position is known to include the writes. */
   get floor(): Position | undefined {
-    return this.#positionAfter?.(this.before) ?? this.queriedPosition
+    return this.#positionAfter?.(this.before) ?? this.#queriedPosition
+  }
+
+  /** `position` answers a query that was sent after {@link before}. */
+  noteAnswer(position: Position): void {
+    this.#queriedPosition = position
   }
 
   /** Whether a token with this history makes its reader see the writes, even if that reader knows nothing of the floor. */

@@ -73,7 +73,7 @@ export class TransactionRecord<L extends Lease> {
     if (this.#isReadOnly && !this.mayHaveWritten) return
 
     for (const session of this.sessions) {
-      if (!this.#openFor.has(session)) session.causal.openTransactions++
+      if (!this.#openFor.has(session)) session.causal.openTransaction()
       this.#openFor.add(session)
     }
   }
@@ -127,7 +127,7 @@ export class TransactionRecord<L extends Lease> {
 
   /** Lets the sessions know that the transaction is not open any more. */
   letGo(): void {
-    for (const session of this.#openFor) session.causal.openTransactions--
+    for (const session of this.#openFor) session.causal.closeTransaction()
     this.#openFor.clear()
     this.puts.close()
     this.#isReadOnly = false

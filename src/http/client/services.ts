@@ -70,7 +70,7 @@ export function betweenServices(db: { readonly currentSession: Session | undefin
     const lookup = session.startLookup()
     if (lookup !== undefined) await lookup
     // Sent even when empty, because the header asks the service to answer by header.
-    const token = sameHistory(session.causal.withExpired(session.history), EMPTY_HISTORY) ? '' : session.token()
+    const token = sameHistory(session.causal.floors.addTimedTo(session.history), EMPTY_HISTORY) ? '' : session.token()
     const note = expiredNoteFor(session, token)
     try {
       const answer = await send({ [header]: token, ...(note && { [EXPIRED_HEADER]: note }) })

@@ -107,11 +107,11 @@ export class Tokens {
 
   /** The floor for expired tokens may move. The text must not, because a middleware takes a new text for a new write. */
   #textOf(session: Session): string {
-    const { timedFloor, history, doubts } = session.causal
-    if (timedFloor === undefined) return textOf(session)
+    const { floors, history, doubts } = session.causal
+    if (floors.timed === undefined) return textOf(session)
 
     if (this.#shown?.of !== history || this.#shown.doubts !== doubts) {
-      this.#shown = { of: history, doubts, text: timedFloor.areCoveredBy(history) ? textOf(session) : session.token() }
+      this.#shown = { of: history, doubts, text: floors.timed.areCoveredBy(history) ? textOf(session) : session.token() }
     }
     return this.#shown.text
   }

@@ -1,0 +1,111 @@
+/**
+ * Holds a session's floors. A floor is a position of the primary that reads need although the session knows of no write there.
+ *
+ * - **The token store's** stands for writes that the store may lack (`store-mark.ts`).
+ * - **That of expired tokens** stands for writes whose tokens the client has lost (`timed-floor.ts`).
+ * - **That of a redirect** stands for the rows that its request has read (`redirect-floor.ts`).
+ *
+ * Floors stay beside the session's own positions, because a join could not be undone. A read without a primary must be able to
+ * leave them out (`execution/floors.ts`).
+ */
+import type { Position } from '../position/position.js'
+import type { Clock } from '../support/clock.js'
+import { type History, includesHistory, joinHistories } from '../token/history.js'
+import { joinRedirects, type Redirect } from './redirect-floor.js'
+import { laterOf, type PositionAfter, TimedFloor } from './timed-floor.js'
+
+export interface FloorContext {
+  readonly clock: Clock
+  readonly positionAfter?: PositionAfter | undefined
+}
+
+export class Floors {
+  readonly #context: FloorContext
+  #ofStore: History | undefined
+  #timed: TimedFloor | undefined
+  #redirect: Redirect | undefined
+
+  constructor(context: FloorContext) {
+    this.#context = context
+  }
+
+  get isEmpty(): boolean {
+    return this.#ofStore === undefined && this.#timed === undefined
+  }
+
+  /** The token store's floor. It is uncertain until the primary has reported its position. */
+  get ofStore(): History | undefined {
+    return this.#ofStore
+  }
+
+  /** One floor for both expired tokens and redirects: the later time covers the earlier one. */
+  get timed(): TimedFloor | undefined {
+    return this.#timed
+  }
+
+  /** A redirect that the client's next token must pass on. {@link timed} covers it. */
+  get redirect(): Redirect | undefined {
+    return this.#redirect
+  }
+
+  /** A copy with the same floors. It shares the primary's answer for {@link timed}, which holds for both. */
+  fork(): Floors {
+    const fork = new Floors(this.#context)
+    fork.#ofStore = this.#ofStore
+    fork.#timed = this.#timed
+    fork.#redirect = this.#redirect
+    return fork
+  }
+
+  /** Adds every floor of `other`. */
+  include(other: Floors): void {
+    this.addOfStore(other.#ofStore)
+    this.#timed = laterOf(this.#timed, other.#timed)
+    this.addRedirect(other.#redirect)
+  }
+
+  /** `history` with the token store's floor. */
+  addStoreTo(history: History): History {
+    return this.#ofStore === undefined ? history : joinHistories(history, this.#ofStore)
+  }
+
+  /** `history` with the floor for expired tokens and redirects, which is looked up anew for each read. */
+  addTimedTo(history: History): History {
+    return this.#timed?.addTo(history) ?? history
+  }
+
+  /** Only `CausalHistory` changes the store's floor, because it keeps the join with its own positions. */
+  addOfStore(floor: History | undefined): void {
+    if (floor !== undefined) this.#ofStore = this.addStoreTo(floor)
+  }
+
+  /** Applies `change` to the store's floor, and ends that floor if `own` includes it. */
+  updateOfStore(own: History, change?: (floor: History) => History | undefined): void {
+    const floor = this.#ofStore && change ? change(this.#ofStore) : this.#ofStore
+    const addsNothing = floor === undefined || (!floor.uncertain && includesHistory(own, floor))
+    this.#ofStore = addsNothing ? undefined : floor
+  }
+
+  /** Reads need a position that the primary reported after `time`, in milliseconds since 1970. */
+  addAfter(time: number): void {
+    const { clock, positionAfter } = this.#context
+    this.#timed = laterOf(this.#timed, new TimedFloor(Math.min(time, clock.wallNow()), positionAfter))
+  }
+
+  addRedirect(redirect: Redirect | undefined): void {
+    if (redirect === undefined) return
+
+    this.#redirect = joinRedirects(this.#redirect, redirect)
+    this.addAfter(redirect.before)
+  }
+
+  /** Tokens need not pass the redirect on any more. This session's reads keep its floor. */
+  endRedirect(): void {
+    this.#redirect = undefined
+  }
+
+  /** The primary has answered a query of this session with `position`. */
+  noteAnswer(position: Position): void {
+    if (!position.isZero) this.#timed?.noteAnswer(position)
+  }
+}
