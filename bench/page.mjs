@@ -15,14 +15,14 @@
 //   npm run --silent bench -- clients --json > docs/data/clients.json
 import { readFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
-import { costs, tables as costTables } from '../.tmp/bench/unleash/cost/tables.js'
+import { costSentence, costs, tables as costTables } from '../.tmp/bench/unleash/cost/tables.js'
 import { image as unleashImage, picture as unleashPicture } from '../.tmp/bench/unleash/picture.js'
-import { tables as unleashTables } from '../.tmp/bench/unleash/tables.js'
+import { savingSentence, tables as unleashTables } from '../.tmp/bench/unleash/tables.js'
 import { tables as latestTables } from './latest/tables.mjs'
-import { percent } from './markdown.mjs'
 import { picture as outagePicture } from './outage/picture.mjs'
 import { tables as outageTables } from './outage/tables.mjs'
-import { entries, fleet, overhead, primary, where, withBlock } from './page/blocks.mjs'
+import { entries, fleet, measuredOn, overhead, primary, where, withBlock } from './page/blocks.mjs'
+import { coordination, cpuInNode, headroom, polling } from './page/summaries.mjs'
 import { clientsTable, proxyTables } from './proxy/tables.mjs'
 import { picture as reliefPicture } from './relief/picture.mjs'
 import { tables as reliefTables } from './relief/tables.mjs'
@@ -30,6 +30,8 @@ import { tables as reliefTables } from './relief/tables.mjs'
 process.chdir(fileURLToPath(new URL('../docs', import.meta.url)))
 
 const OUTAGE_IMAGE = '![The time of a write in each second, while a replica dies and later lags](../docs/pictures/outage.svg)'
+
+const RELIEF_IMAGE = "![The primary's load with each approach, at 30 ms and 3 s of replication lag](pictures/relief.svg)"
 
 /** Each name is that of a file in docs/data, and of a block in bench/README.md. */
 const TABLES = {
@@ -47,6 +49,17 @@ const TABLES = {
   clients: clientsTable,
 }
 
+/** Likewise for docs/performance.md. */
+const SUMMARIES = {
+  'unleash-cost': result =>
+    `${costs(withoutBaseline(result, 'series'))}\n\nThe ranges are those of ${result.rounds} rounds. Peak memory is a single sample.`,
+  relief: () => RELIEF_IMAGE,
+  overhead: cpuInNode,
+  primary: headroom,
+  fleet: polling,
+  entries: coordination,
+}
+
 const resultOf = name => JSON.parse(readFileSync(`data/${name}.json`, 'utf8'))
 
 /** The results without lag are only in the data file. */
@@ -55,38 +68,14 @@ const withLag = result => ({ ...result, rows: result.rows.filter(({ lagMs }) => 
 /** So are those of the build given with `--baseline`. */
 const withoutBaseline = (result, list) => ({ ...result, [list]: result[list].filter(({ baseline }) => baseline === undefined) })
 
-/** The range of the overhead's whole requests, and that of its other rows. A row whose control is off does not count. */
-function cost({ ratios }) {
-  const { request, requestWaiting, sequelize, ...statements } = ratios
-  const span = rows => {
-    const valid = rows.flatMap(Object.values).filter(({ control }) => !control.isOff)
-    const all = valid.map(({ cpu }) => cpu.ratio)
-    return `${Math.min(...all).toFixed(1)} to ${Math.max(...all).toFixed(1)} times`
-  }
-
-  return [
-    `In Node, a simple request takes ${span([request, requestWaiting, sequelize])} the CPU that it takes with a plain \`pg\` pool.`,
-    `A bare statement or transaction takes ${span(Object.values(statements))} as much.`,
-  ].join('\n')
-}
-
-function polling({ rows }) {
-  const ofCore = name => percent(rows.find(row => row.engine === 'PostgreSQL' && row.guarantee === name).cpuMs / 1_000, 1)
-  return [
-    `On PostgreSQL, [each process costs the primary](../bench/README.md#polling-overhead) about ${ofCore('read-your-writes')} of a core`,
-    `with sessions, and ${ofCore('commit-wait')} with commit wait.`,
-  ].join('\n')
-}
-
 /** The README's chart, and the costs below it. */
 function headline(saved, paid) {
+  const rounds = saved.rounds === 1 ? 'one round' : `${saved.rounds} rounds`
+  const ofCosts = measuredOn(paid) === measuredOn(saved) ? '' : ` The costs: ${measuredOn(paid)}.`
   return [
     unleashImage(saved, 'docs/pictures/unleash.svg'),
-    where(saved, 'docs/data/unleash.json'),
-    'The price is CPU, latency and memory in the application, which `npm run bench -- unleash-cost` measures.\n' +
-      `The ranges are those of ${paid.rounds} rounds, and peak memory is a single sample.`,
-    costs(withoutBaseline(paid, 'series')),
-    where(paid, 'docs/data/unleash-cost.json'),
+    costSentence(withoutBaseline(paid, 'series')),
+    `${measuredOn(saved)}, [${rounds}](bench/README.md#unleash).${ofCosts}`,
   ].join('\n\n')
 }
 
@@ -99,9 +88,12 @@ for (const [name, format] of Object.entries(TABLES)) {
   const result = resultOf(name)
   fill('../bench/README.md', name, `${format(result)}\n\n${where(result, `../docs/data/${name}.json`)}`)
 }
+for (const [name, format] of Object.entries(SUMMARIES)) {
+  const result = resultOf(name)
+  fill('performance.md', name, `${format(result)}\n\n${where(result, `data/${name}.json`)}`)
+}
+fill('../README.md', 'saving', savingSentence(resultOf('unleash')))
 fill('../README.md', 'unleash', headline(resultOf('unleash'), resultOf('unleash-cost')))
-fill('performance.md', 'cost', cost(resultOf('overhead')))
-fill('performance.md', 'polling', polling(resultOf('fleet')))
 writeFileSync('pictures/unleash.svg', unleashPicture(resultOf('unleash')))
 writeFileSync('pictures/relief.svg', reliefPicture(withLag(resultOf('relief'))))
 writeFileSync('pictures/outage.svg', outagePicture(resultOf('outage')))

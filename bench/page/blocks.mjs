@@ -1,10 +1,15 @@
 // The measured parts of bench/README.md and of the README, as Markdown.
 import { count, milliseconds, percent, ratio, table, withRange } from '../markdown.mjs'
 
-/** The line under a table. `file` is the path from the page to the results. */
-export function where({ machine: { tidemark, cpu, cores, node, postgres, mysql } }, file) {
+/** The version and the machine of a result. */
+export function measuredOn({ machine: { tidemark, cpu, cores, node, postgres, mysql } }) {
   const server = mysql === undefined ? `PostgreSQL ${postgres}` : `MySQL ${mysql}`
-  return `Tidemark ${tidemark} on ${cpu}, ${cores} cores, Node ${node.replace(/^v|\..*/g, '')}, ${server}. [All results](${file}).`
+  return `Tidemark ${tidemark} on ${cpu}, ${cores} cores, Node ${node.replace(/^v|\..*/g, '')}, ${server}`
+}
+
+/** The line under a table. `file` is the path from the page to the results. */
+export function where(result, file) {
+  return `${measuredOn(result)}. [All results](${file}).`
 }
 
 const PATHS = {

@@ -48,9 +48,12 @@ export function picture(result: Result): string {
   })
 }
 
-/** The chart in Markdown, with its figures as the alternative text. */
+/** The chart in Markdown. Its alternative text has the figures of the two main modes. */
 export function image(result: Result, path: string): string {
-  const figures = (phase: Phase) => currentRows(result, phase).map(row => `${row.mode} ${percent(shareOf(row))}`)
-  const panels = PHASES.map(phase => `${PANELS[phase]}: ${figures(phase).join('; ')}.`)
+  const figures = (phase: Phase) =>
+    currentRows(result, phase)
+      .filter(({ mode }) => mode === 'sessions' || mode === 'commit wait')
+      .map(row => `${row.mode} ${percent(shareOf(row))}`)
+  const panels = PHASES.map(phase => `${PANELS[phase]}: ${figures(phase).join(', ')}.`)
   return `![The primary's CPU. ${panels.join(' ')}](${path})`
 }

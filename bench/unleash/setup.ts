@@ -57,7 +57,7 @@ export function variantsOf(modes: readonly Mode[], build: Build, other?: Build):
 }
 
 /** Names the Node that runs Unleash, which may be newer than this one. */
-export async function machineOf({ cluster }: Servers, build: Build): Promise<object> {
+export async function machineOf({ cluster }: Servers, build: Build): Promise<{ readonly cores: number; readonly node: string }> {
   const node = execFileSync(build.node, ['--version'], { encoding: 'utf8' }).trim()
   return { ...machine(await postgresOf(cluster)), node }
 }

@@ -1,7 +1,7 @@
 /** Formats a result of `unleash`. */
 import { count, percent, table, withRange } from '../markdown.mjs'
 import { lagOf } from '../relief/tables.mjs'
-import { LAGS_MS, labelOf, PHASES, type Phase, type Result, type Row, rowsOf } from './result.js'
+import { currentRows, LAGS_MS, labelOf, PHASES, type Phase, type Result, type Row, rowsOf } from './result.js'
 
 type Column = readonly [title: string, cell: (row: Row) => string]
 
@@ -18,6 +18,14 @@ function tableOf(phase: Phase, rows: readonly Row[]): string {
     [`With ${lagOf(LAGS_MS[phase])}`, ...COLUMNS.map(([title]) => title)],
     rows.map(row => [labelOf(row), ...COLUMNS.map(([, cell]) => cell(row))]),
   )
+}
+
+/** The README's opening figure: the default mode at low lag. Writes that it missed in the spike count too. */
+export function savingSentence(result: Result): string {
+  const sessions = (phase: Phase) => currentRows(result, phase).find(({ mode }) => mode === 'sessions')!
+  const missed = PHASES.reduce((sum, phase) => sum + sessions(phase).missed, 0)
+  const writes = missed === 0 ? 'with no missed write' : `but missed ${missed} of the writes`
+  return `Under Unleash, a feature flag server, it [cut the primary's CPU to ${percent(sessions('low').primary.median)}](#what-it-saves) ${writes}.`
 }
 
 /** One table per lag, and the size of the run. */

@@ -1,8 +1,10 @@
 /** The arithmetic behind the README's chart and table. The benchmarks themselves do not run in the tests. */
 import { expect, test } from 'vitest'
 import * as cost from '../../bench/unleash/cost/result.js'
+import { costSentence } from '../../bench/unleash/cost/tables.js'
 import { type Mode, PLAIN } from '../../bench/unleash/modes.js'
-import { rowsOf, type Sample, type Turn } from '../../bench/unleash/result.js'
+import { type Result, rowsOf, type Sample, type Turn } from '../../bench/unleash/result.js'
+import { savingSentence } from '../../bench/unleash/tables.js'
 
 const CPU = { primaryCpu: 200, appCpu: 300, proxyCpu: 0, yardstickMs: 2 }
 const USUAL: Sample = { ...CPU, replicaShare: 0, checked: 40, missed: 0, errors: [] }
@@ -23,6 +25,14 @@ test('a missed write in any round counts, and only for its own build', () => {
   ])
 })
 
+test("the README's opening has the default mode's figure, and admits a write that was missed in the spike", () => {
+  const sessions = turn('sessions', { primaryCpu: 80 })
+  const opening = (last: Turn) => savingSentence({ turns: [turn(PLAIN), turn('commit wait'), last] } as unknown as Result)
+
+  expect(opening(sessions)).toMatch(/to 40 %.* with no missed write/)
+  expect(opening({ ...sessions, spike: { ...USUAL, missed: 2 } })).toMatch(/to 40 %.* but missed 2 of the writes/)
+})
+
 function series(mode: Mode, rounds: readonly Partial<cost.Sample>[]): cost.Series {
   const cpu = { appCpu: 100, mainThreadCpu: 90, primaryCpu: 50, busy: 0.4 }
   const usual = { ...cpu, reads: { total: 0, onReplica: 0 }, readsMs: [20], writesMs: [30], missed: 0, errors: [] }
@@ -33,6 +43,16 @@ test("the application's cost includes a rare expensive turn, and its range compa
   const plain = series(PLAIN, [{ appCpu: 100 }, { appCpu: 200 }, { appCpu: 100 }])
   const sessions = series('sessions', [{ appCpu: 120 }, { appCpu: 240 }, { appCpu: 240 }])
   expect(cost.rowsOf([plain, sessions])[1]?.appCpu).toEqual({ overall: 1.5, min: 1.2, max: 2.4 })
+})
+
+test("the README's costs are relative to the unchanged application", () => {
+  const sentence = (busy: number) => {
+    const all = [series(PLAIN, [{}]), series('sessions', [{ mainThreadCpu: 135, readsMs: [28], busy }])]
+    return costSentence({ series: all, machine: { cores: 2 } } as unknown as cost.Result)
+  }
+
+  expect(sentence(0.4)).toMatch(/50 % more CPU.* 28 ms instead of 20,.* 2 cores/)
+  expect(sentence(0.9)).toMatch(/50 % more CPU\.$/)
 })
 
 test('a saturated machine reports no latency', () => {

@@ -1,4 +1,4 @@
-/** Runs the code in the README's table of patterns inside the README's own program. */
+/** Runs the code in the table of patterns of docs/advanced/strategies.md inside the README's own program. */
 import { spawn } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -10,6 +10,7 @@ import { SECRET } from '../support/database.js'
 import { PROJECT } from './compiled-blocks.js'
 
 const README = readFileSync(join(PROJECT, 'README.md'), 'utf8')
+const STRATEGIES = readFileSync(join(PROJECT, 'docs/advanced/strategies.md'), 'utf8')
 const PROGRAM = /```js no-run\n(.*?)```/s.exec(README)![1]!
 const WRITE = /db\.pool\.query\("INSERT.*\)/.exec(PROGRAM)![0]
 const READ = "(await db.pool.query('SELECT * FROM photos')).rows"
@@ -35,7 +36,7 @@ beforeEach(async () => {
 
 /** The pieces of code in the last cell of a pattern's row. */
 function codeOf(pattern: string): string[] {
-  const row = README.split('\n').find(line => line.startsWith(`| [${pattern}](`))!
+  const row = STRATEGIES.split('\n').find(line => line.startsWith(`| [${pattern}](`))!
   const cell = row.split('|').at(-2)!
   return [...cell.matchAll(/`(.*?)`/g)].map(([, code]) => code!)
 }
@@ -72,11 +73,8 @@ async function start(changes: Record<string, string>, replicas = ['replica-1']) 
   return { url, send, photos, post: async () => (await send('POST')).status }
 }
 
-test.each([
-  ['Tokens', (code: string) => ({ 'express().use(readYourWrites(db))': `express()\n${code}` })],
-  ['Sticky routing', withOption],
-])('%s: the author sees a photo that the replica lacks', async (pattern, changesFor) => {
-  const { post, photos } = await start(changesFor(codeOf(pattern)[0]!))
+test('Sticky reads: the author sees a photo that the replica lacks', async () => {
+  const { post, photos } = await start(withOption(codeOf('Sticky reads')[0]!))
   await cluster.pause('replica-1')
 
   expect(await post()).toBe(303)
@@ -87,7 +85,7 @@ test('Quorums: everybody sees a write on three servers, and a write fails withou
   const { post, url } = await start(withOption(codeOf('Quorums')[0]!), [...cluster.replicas])
   await cluster.pause('replica-1')
 
-  // As the README says, a write also fails while a busy machine delays the majority for over a second.
+  // As the manual says, a write also fails while a busy machine delays the majority for over a second.
   await expect.poll(post).toBe(303)
   expect(await (await fetch(url)).json()).toContainEqual(PHOTO)
 
@@ -110,8 +108,8 @@ test('Session cache: the next page comes from memory', async () => {
   expect([page.headers.get('Tidemark-Freshness'), await page.json()]).toEqual(['cached', [PHOTO]])
 })
 
-test('Held writes: the lagging replica has the photo when the POST returns', async () => {
-  const [imports, held] = codeOf('Held writes')
+test('Write policies: the lagging replica has the photo when the POST returns', async () => {
+  const [imports, held] = codeOf('Write policies')
   const { post } = await start({
     'import express': `${imports}\nimport express`,
     [`await ${WRITE}`]: `const save = () => ${WRITE}\n${held}`,

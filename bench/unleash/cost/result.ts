@@ -31,7 +31,7 @@ export interface Series {
 }
 
 export interface Result {
-  readonly machine: object
+  readonly machine: { readonly cores: number }
   readonly unleash: string
   readonly rate: number
   readonly rounds: number

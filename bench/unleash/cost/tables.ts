@@ -2,6 +2,7 @@
 import { count, percent, table, withRange } from '../../markdown.mjs'
 import { lagOf } from '../../relief/tables.mjs'
 import { REQUESTS_PER_DECK } from '../mix.js'
+import { type Mode, PLAIN } from '../modes.js'
 import { LAGS_MS, labelOf } from '../result.js'
 import { type Figure, type Result, type Row, rowsOf, sum, TURNS_PER_ROUND } from './result.js'
 
@@ -22,7 +23,18 @@ const DETAILS: readonly Column[] = [
   ['Reads on the primary', row => share(row.readsOnPrimary)],
 ]
 
-/** The README's table. */
+/** The README's summary of what the default mode costs. A saturated machine gives no latency. */
+export function costSentence({ series, machine }: Result): string {
+  const rowOf = (name: Mode) => rowsOf(series).find(({ mode }) => mode === name)!
+  const [plain, sessions] = [rowOf(PLAIN), rowOf('sessions')]
+  const cpu = `Sessions cost the application's main thread ${percent(sessions.mainThreadCpu.overall - 1)} more CPU`
+  if (plain.readMs === null || sessions.readMs === null) return `${cpu}.`
+
+  const [before, after] = [plain.readMs.overall, sessions.readMs.overall].map(count)
+  return `${cpu}. A median GET took ${after} ms instead of ${before}, with the application and all servers sharing ${machine.cores} cores.`
+}
+
+/** The table of docs/performance.md. */
 export function costs({ series }: Result, columns = COSTS): string {
   return table(
     [`With ${lagOf(LAGS_MS.low)}`, ...columns.map(([title]) => title)],
