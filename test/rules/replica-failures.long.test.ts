@@ -30,6 +30,9 @@ const SCHEMA = {
     'GRANT ALL ON ALL TABLES IN SCHEMA public TO staff',
     `CREATE FUNCTION times_out_at(port int) RETURNS int STABLE LANGUAGE plpgsql
        AS $$ BEGIN IF port = inet_server_port() THEN RAISE query_canceled; END IF; RETURN 1; END $$`,
+    'CREATE TABLE reports AS SELECT 1 AS id',
+    `CREATE FUNCTION hangs_at(port int) RETURNS int STABLE LANGUAGE plpgsql
+       AS $$ BEGIN IF port = inet_server_port() THEN PERFORM pg_sleep(600); END IF; RETURN 1; END $$`,
 
     // Another C library would need another system image, so only its version number is imitated.
     "CREATE TABLE replica_library AS SELECT '2.36' AS version",
@@ -230,12 +233,39 @@ describeRule("a replica's failure never reaches the application", options, serve
       expect(counter.connections - loginsBefore).toBeLessThan(pauses * READS)
       expect(served).toBeGreaterThan(PAGES / 2)
       expect(linesOf(cell, LOGGED)).toHaveLength(1)
+
+      // The pool of node-postgres cannot queue below its own limit.
+      if (servers.engine === 'mysql') await expectReportsToQueue(cell, `/* tidemark: replica */ ${WHERE}`)
     })
 
     await expect.poll(page, PATIENTLY).toEqual(Array(READS).fill(REPLICA))
   })
 
   if (servers.kind !== 'PostgreSQL') return
+
+  test('after a conflict with recovery, the primary runs a read again unless it has the hint `replica`', async () => {
+    const { cluster } = servers
+    await cluster.query(REPLICA, "ALTER SYSTEM SET max_standby_streaming_delay = '100ms'")
+    await cluster.query(REPLICA, 'SELECT pg_reload_conf()')
+    await using table = await Table.open(servers, { except: withoutReplicaReads })
+    const report = `SELECT port, hangs_at(${portOf(cluster.url(REPLICA, { direct: true }))}) FROM ${here}, reports`
+
+    async function withConflicts<T>(read: Promise<T>): Promise<T> {
+      let hasEnded = false
+      void Promise.allSettled([read]).then(() => (hasEnded = true))
+      await until(async () => {
+        const hanging = await cluster.query(REPLICA, "SELECT FROM pg_stat_activity WHERE wait_event = 'PgSleep'")
+        if (hanging.length > 0) await cluster.query('primary', 'BEGIN; LOCK reports; COMMIT')
+        return hasEnded
+      }, 'the read has ended')
+      return read
+    }
+
+    await table.each(async cell => {
+      await expectError(() => withConflicts(cell.read(`/* tidemark: replica */ ${report}`)), /conflict with recovery/)
+      expect(cell.nodeOf(await withConflicts(cell.read(report)))).toBe('primary')
+    })
+  })
 
   test('status reports the collation version', async () => {
     const { cluster } = servers
@@ -299,6 +329,19 @@ describeRule("a replica's failure never reaches the application", options, serve
     }
   })
 })
+
+/** Sends more reports at once than the full replica has connections. A busy machine may cause other reasons for the primary. */
+async function expectReportsToQueue({ application }: Cell, report: string): Promise<void> {
+  const outcomes = []
+  for (let round = 0; round < 5; round++) {
+    const sessions = Array.from({ length: 6 }, () => application.db.session())
+    await Promise.all(sessions.map(session => session.query(report)))
+    outcomes.push(...sessions.map(session => session.lastOutcome))
+  }
+
+  expect(outcomes.map(outcome => outcome?.reason)).not.toContain('replica-failed')
+  expect(outcomes.map(outcome => outcome?.rung)).not.toEqual(outcomes.map(() => 'primary'))
+}
 
 async function takeAllConnections(url: string, { engine }: Servers): Promise<AsyncDisposable> {
   async function connect() {

@@ -12,8 +12,6 @@
 import { publish } from '../events/events.js'
 import type { OperatorLog } from '../events/operator-log.js'
 import type { Node } from '../node/node.js'
-import type { Ladder } from '../routing/ladder.js'
-import { usesPrimary } from '../routing/primary.js'
 import { Reroute } from '../routing/reroute.js'
 import { describeError } from '../support/describe-error.js'
 import type { Engine } from './engine.js'
@@ -62,6 +60,12 @@ export class ReplicaErrors {
     return isRetried && !this.#failover.isOutage ? new PrimaryRetry(node, error) : undefined
   }
 
+  /** Whether a replica has cancelled a read because of replication. Tidemark's own end of a wait for a lock does not count. */
+  isConflict(error: unknown): boolean {
+    const { engine } = this.#context
+    return engine.rerouteReasonOf(error, true) === 'recovery-conflict' && engine.isRetryable?.(error) === true
+  }
+
   /** Call it when the primary has run the read without an error. Only that proves that the error was the replica's. */
   logSuccess({ replica, reason, cause }: PrimaryRetry): void {
     const { cluster, log } = this.#context
@@ -73,9 +77,4 @@ export class ReplicaErrors {
       `${replica.id} failed a read that then succeeded on the primary. Check the replica's log, disk and settings. Error: ${describeError(cause)}`,
     )
   }
-}
-
-/** Whether the application has asked to keep a read off the primary, by a hint, the option `on`, or its ladder. */
-export function isForReplicasOnly(on: string | undefined, ladder: Ladder): boolean {
-  return on === 'replica' || !ladder.some(rung => usesPrimary(rung) && !rung.pins)
 }

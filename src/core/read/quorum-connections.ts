@@ -8,10 +8,9 @@
  * A read that the primary can take over leaves at the timeout, as any read leaves an overloaded replica.
  */
 import type { EngineNode, Lease } from '../execution/engine.js'
-import { isForReplicasOnly } from '../execution/replica-errors.js'
 import type { Node } from '../node/node.js'
-import type { Ladder } from '../routing/ladder.js'
 import { isFull } from '../routing/moves.js'
+import { isForReplicasOnly, type ReadPlacement } from '../routing/replicas-only.js'
 import type { ReadingParts } from './read-request.js'
 
 /**
@@ -22,17 +21,17 @@ export class StillQueued extends Error {}
 
 export class QuorumConnections<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
   readonly #parts: ReadingParts<L, N>
-  readonly #ladder: Ladder
+  readonly #placement: ReadPlacement
   /** The servers whose pool was full when the read arrived. */
   readonly #queuedAt = new Set<Node>()
 
-  constructor(parts: ReadingParts<L, N>, ladder: Ladder) {
+  constructor(parts: ReadingParts<L, N>, placement: ReadPlacement) {
     this.#parts = parts
-    this.#ladder = ladder
+    this.#placement = placement
   }
 
   get #mustQueue(): boolean {
-    return !this.#parts.context.cluster.writable || isForReplicasOnly(undefined, this.#ladder)
+    return !this.#parts.context.cluster.writable || isForReplicasOnly(this.#placement)
   }
 
   /** Waits for a connection. Rejects with the pool's error, or with {@link StillQueued}. */
@@ -55,7 +54,7 @@ export class QuorumConnections<L extends Lease, N extends EngineNode<L> = Engine
       if (engine.isFull?.(error)) failedSetups.noteFailure(node, error)
 
       const hasTimedOut = this.#mayQueueAt(node) && engine.rerouteReasonOf(error, true) === 'busy'
-      throw hasTimedOut && router.overload.shouldRetry(node, requestedAt, this.#ladder) ? new StillQueued() : error
+      throw hasTimedOut && router.overload.shouldRetry(node, requestedAt, this.#placement.ladder) ? new StillQueued() : error
     } finally {
       unwatch?.(lease !== undefined)
     }

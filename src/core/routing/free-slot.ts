@@ -23,6 +23,7 @@ import type { Leave } from '../fairness/fair-queue.js'
 import type { Node } from '../node/node.js'
 import type { Rung, Situation } from './ladder.js'
 import { usesPrimary } from './primary.js'
+import { isForReplicasOnly } from './replicas-only.js'
 import type { ReadRequest } from './walk.js'
 
 /** Without a pool size, as in the proxy, the primary counts as full at this many requests in progress. */
@@ -36,9 +37,10 @@ export class MovedSlots {
   #taken = 0
 
   /** The rung that gives this read a free slot on the primary. `undefined`: there is none. True only within this tick. */
-  rungWithFreeSlot({ ladder, staysOnReplicas, isUncounted }: ReadRequest, situation: Situation): Rung | undefined {
+  rungWithFreeSlot(request: ReadRequest, situation: Situation): Rung | undefined {
+    const { ladder, isUncounted } = request
     const { primary } = situation.cluster
-    if (staysOnReplicas || primary?.usable !== true || this.#taken >= maxMovedTo(primary)) return undefined
+    if (isForReplicasOnly(request) || primary?.usable !== true || this.#taken >= maxMovedTo(primary)) return undefined
 
     const size = poolSizeOf(primary)
     const free = primary.freeConnections() ?? size - primary.inFlight

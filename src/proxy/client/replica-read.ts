@@ -18,7 +18,7 @@ import type { Pass, Reading } from '../../core/read/reading.js'
 import type { Fence } from '../../core/routing/fence.js'
 import { Reroute } from '../../core/routing/reroute.js'
 import type { Source } from '../../core/session/bookmark.js'
-import { isCatalogError } from '../../engines/postgres/driver/driver-errors.js'
+import { codeOf, isCatalogError } from '../../engines/postgres/driver/driver-errors.js'
 import type { ProxyNode, SocketLease, Ticket } from '../backend/engine.js'
 import { ConnectionLostError, type ServerConnection } from '../backend/server-connection.js'
 import type { Client } from './client.js'
@@ -223,6 +223,10 @@ export class ReplicaRead {
     const error = answer.failure?.cause
     const retry = isCatalogError(error) ? undefined : this.client.context.database.executor.replicaErrors.retryFor(error, node)
     if (retry !== undefined) answer.failure = this.#primaryRetry = retry
+    if (answer.isWhole && this.#reading.isFinalConflict(error)) {
+      this.client.context.countFailure(codeOf(error))
+      answer.failure = undefined
+    }
 
     if (isLost) answer.failure ??= new Reroute('unreachable', new ConnectionLostError(node))
     if (isLost && this.isCancelled) this.#accept(NOT_SERVED)

@@ -16,6 +16,7 @@ export function rerouteFor<T extends SqlTypes>(
 ): Reroute | undefined {
   const { executor } = client.statements
   if (hasDeliveredRows(statement.input)) return undefined
+  if (staysOnReplica(statement, replica) && executor.replicaErrors.isConflict(error)) return undefined
 
   // Without a reason of the engine's, the replica lacks a migration.
   if (client.mayWorkOnPrimary(statement.classified, error)) {
