@@ -73,7 +73,7 @@ export class MysqlSession extends SqlSession<MysqlSessionTypes> {
             done(error, rows, fields)
           })
         }
-        return query<never>({ sql: request.sql, send } as DriverOptions, undefined, own)
+        return query<never>({ sql: request.sql, call: request.call, send } as DriverOptions, undefined, own)
       }
       const result = await work({ query: run('query'), execute: run('execute'), put })
       if (isRolledBack) throw new RolledBackError()

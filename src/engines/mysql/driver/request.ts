@@ -1,6 +1,7 @@
 /** A statement as the engine sends it, whatever form the caller gave it. */
 import type { Connection, FieldPacket, QueryOptions, QueryResult } from 'mysql2'
 import { withRawValues } from '../statement/raw-values.js'
+import { DriverCall, type Method } from './driver-call.js'
 
 /** Ends a request. A stream gives the headers that it has seen as `rows`. */
 export type Done = (error: unknown, rows?: unknown, fields?: unknown) => void
@@ -9,6 +10,8 @@ export interface Request {
   readonly sql: string
   /** Sends the statement, and calls `done` at its end. A read may be sent again, on another connection. */
   send(connection: Connection, done: Done): void
+  /** The application's arguments, if `send` passes any to the driver. */
+  readonly call?: DriverCall | undefined
   /** Whether the caller has got rows already, so that no other server may serve the read. Default false. */
   readonly isSpent?: boolean
   /** Whether the caller gets the rows as they come, so that they cannot be discarded. Default false. */
@@ -28,11 +31,13 @@ export interface QueryOutcome {
 }
 
 /** The request of `connection.query(input, values)` or `connection.execute(input, values)`. */
-export function requestOf(method: 'query' | 'execute', input: string | QueryOptions, values?: unknown): Request {
+export function requestOf(method: Method, input: string | QueryOptions, values?: unknown): Request {
   const { sql, values: own } = typeof input === 'string' ? { sql: input, values } : input
+  const call = new DriverCall(method, input, values)
   return {
     sql: method === 'query' ? withRawValues(sql, values ?? own) : sql,
-    send: (connection, done) => void connection[method as 'query'](input as QueryOptions, values as [], done),
+    call,
+    send: (connection, done) => void call.sendOn(connection, done),
   }
 }
 

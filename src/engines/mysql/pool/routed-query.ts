@@ -4,12 +4,11 @@ import { Readable, type ReadableOptions } from 'node:stream'
 import type { Connection, QueryOptions } from 'mysql2'
 import { inThisContext } from '../../sql/callers-context.js'
 import { HeldRows } from '../../sql/held-rows.js'
+import { DriverCall, type Method } from '../driver/driver-call.js'
 import { breaksConnection } from '../driver/driver-errors.js'
 import type { Done, Request, Result } from '../driver/request.js'
 import { withRawValues } from '../statement/raw-values.js'
 import { applySettings, type Settings } from './settings.js'
-
-export type Method = 'query' | 'execute'
 
 /** An option of `execute`: the prepared statement is closed after its answer. */
 export const UNCACHED = Symbol('uncached')
@@ -50,9 +49,8 @@ export class Flow {
 export class RoutedQuery extends EventEmitter implements Request {
   readonly sql: string
   readonly values: unknown
+  readonly call: DriverCall
   isSpent = false
-  readonly #method: Method
-  readonly #input: string | QueryOptions
   readonly #callback: Done | undefined
   readonly #settings: Settings | undefined
   #flow: Flow | undefined
@@ -72,8 +70,7 @@ export class RoutedQuery extends EventEmitter implements Request {
     // The driver would run a command of `createQuery` with its own callback, not with Tidemark's.
     const isCommand = options instanceof EventEmitter
     const done = typeof values === 'function' ? values : (callback ?? (options as { onResult?: Done } | undefined)?.onResult)
-    this.#method = method
-    this.#input = isCommand ? (sql as string) : (input as QueryOptions)
+    this.call = new DriverCall(method, isCommand ? (sql as string) : (input as QueryOptions), this.values)
     this.#callback = done as Done | undefined
     this.#settings = settings
     this.#flow = flow
@@ -107,18 +104,18 @@ export class RoutedQuery extends EventEmitter implements Request {
   /** A spent query is sent again only for its effect on the connection, and emits nothing then. */
   send(connection: Connection, done: Done): void {
     const restore = this.#settings && applySettings(connection, this.#settings)
-    const closes = (this.#input as { readonly [UNCACHED]?: boolean } | undefined)?.[UNCACHED] === true
+    const closes = (this.call.input as { readonly [UNCACHED]?: boolean } | undefined)?.[UNCACHED] === true
     const end: Done =
       restore === undefined && !closes
         ? done
         : (error, rows, fields) => {
             restore?.()
-            if (closes && !breaksConnection(error)) connection.unprepare(this.#input as string)
+            if (closes && !breaksConnection(error)) connection.unprepare(this.call.input as string)
             done(error, rows, fields)
           }
     try {
       if (this.#callback === undefined && !this.isSpent) this.#sendForEvents(connection, end)
-      else connection[this.#method as 'query'](this.#input as QueryOptions, this.values as [], end)
+      else this.call.sendOn(connection, end)
     } catch (error) {
       end(error)
     }
@@ -170,7 +167,7 @@ export class RoutedQuery extends EventEmitter implements Request {
   }
 
   #sendForEvents(connection: Connection, done: Done): void {
-    const command: EventEmitter = connection[this.#method as 'query'](this.#input as QueryOptions, this.values as [])
+    const command = this.call.sendOn(connection)
     // The results as a callback would get them, without the rows.
     const seen: unknown[] = []
     let hasEnded = false

@@ -27,6 +27,15 @@ export function newestQuery(connection: Connection): SentQuery | undefined {
   return _queryQueue?.at(-1) ?? _sentQueryQueue?.at(-1) ?? _activeQuery ?? undefined
 }
 
+/** Whether the driver has just written a statement with this array of values. If it renames its members, the answer is no. */
+export function hasSerialized(connection: Connection, values: readonly unknown[]): boolean {
+  const { _queryQueue, _sentQueryQueue, _activeQuery } = connection as Queues
+  return (
+    _queryQueue?.length === 0 &&
+    (_activeQuery?.values === values || _sentQueryQueue?.some(sent => sent.values === values) === true)
+  )
+}
+
 /**
  * Call it from the callback of a statement that has succeeded. After an error such as a timeout, the query may still get rows.
  * The driver emits `end` after the callback, so tracers see the whole query.

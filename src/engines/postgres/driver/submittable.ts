@@ -2,6 +2,7 @@
 
 import type { EventEmitter } from 'node:events'
 import { hearInThisContext, inThisContext } from '../../sql/callers-context.js'
+import { copyValues } from '../../sql/copy-values.js'
 import { HeldRows } from '../../sql/held-rows.js'
 import type { Connection } from './driver.js'
 import { isServerError } from './driver-errors.js'
@@ -20,6 +21,13 @@ export interface Submittable {
 
 export function isSubmittable(input: unknown): input is Submittable {
   return typeof input === 'object' && input !== null && typeof (input as Submittable).submit === 'function'
+}
+
+/** A client never sends a submittable during the call, so it needs values that the application cannot change. */
+export function copyValuesOf(submittable: Submittable): void {
+  const owner: object = submittable.cursor ?? submittable
+  const values: unknown = Reflect.get(owner, 'values')
+  if (Array.isArray(values)) Reflect.set(owner, 'values', copyValues(values))
 }
 
 /** The SQL text. `undefined` when the submittable does not show it: then it must run on the primary. */

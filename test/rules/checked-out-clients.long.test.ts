@@ -1,0 +1,172 @@
+import type * as mysql from 'mysql2'
+import type pg from 'pg'
+import Cursor from 'pg-cursor'
+import { expect, onTestFinished, test } from 'vitest'
+import { SECRET } from '../support/database.js'
+import { PATIENCE_MS } from '../support/patience.js'
+import { APPLICATIONS } from './table/applications.js'
+import { type Client, DRIVERS, type Row } from './table/drivers.js'
+import { describeRule, type Engine, newId, type Servers } from './table/index.js'
+
+const except = { PgBouncer: 'the client decides before anything is sent' }
+const schema = (engine: Engine) => [
+  `CREATE TABLE nights (room int, night ${engine === 'mysql' ? 'datetime, code blob' : 'timestamptz, code bytea'})`,
+]
+const INSERT = { postgres: 'INSERT INTO nights VALUES ($1, $2, $3)', mysql: 'INSERT INTO nights VALUES (?, ?, ?)' }
+const ECHO = { postgres: 'SELECT $1::bytea AS code', mysql: 'SELECT ? AS code' }
+
+type Send = (sql: string, values: unknown[]) => Promise<unknown>
+
+async function open(servers: Servers, config: object = {}) {
+  const options = { pollTimeoutMs: PATIENCE_MS, secret: SECRET, logger: { warn() {} }, ...config }
+  const { db } = await APPLICATIONS.library({ servers, options, login: undefined, ormOptions: {} })
+  onTestFinished(() => db.close())
+  return db
+}
+
+/** The ways in which a driver's client takes values. With options, the caller reuses that object, too. */
+function sendersOf(engine: Engine, { raw }: Client): Record<string, Send> {
+  const options = {} as never
+  const byOptions =
+    (query: (options: never) => Promise<unknown>, key: string): Send =>
+    (sql, values) => {
+      const result = query(Object.assign(options, { [key]: sql, values }))
+      Object.assign(options, { [key]: 'not a statement' })
+      return result
+    }
+
+  if (engine === 'postgres') {
+    const client = raw as pg.PoolClient
+    return { query: (sql, values) => client.query(sql, values), options: byOptions(given => client.query(given), 'text') }
+  }
+  const connection = (raw as mysql.PoolConnection).promise()
+  return {
+    query: (sql, values) => connection.query(sql, values),
+    execute: (sql, values) => connection.execute(sql, values as never),
+    options: byOptions(given => connection.query(given), 'sql'),
+  }
+}
+
+describeRule('a checked-out client', { except, schema }, servers => {
+  const { engine } = servers
+  const driver = DRIVERS[engine]
+
+  /** Books three nights with one array, one Date and one Buffer, and does not wait in between. */
+  async function book(send: Send): Promise<number> {
+    const [room, night, code] = [newId(), new Date(2027, 2, 1), Buffer.from([1])]
+    const values = [room, night, code]
+
+    const inserts = [1, 2, 3].map(day => {
+      night.setDate(day)
+      code[0] = day
+      return send(INSERT[engine], values)
+    })
+    night.setDate(4)
+    code[0] = 4
+    values.fill(0)
+
+    await Promise.all(inserts)
+    return room
+  }
+
+  async function expectThreeNights(pool: unknown, room: number, way: string): Promise<void> {
+    const rows = await driver.query(pool, `SELECT night, code FROM nights WHERE room = ${room} ORDER BY night`)
+    const found = rows.map(({ night, code }: Row) => `${(night as Date).getDate()}:${(code as Buffer)[0]}`)
+    expect(found, way).toEqual(['1:1', '2:2', '3:3'])
+  }
+
+  test.for(['without a connection', 'in a transaction', 'in session.transaction()'])(
+    'saves the values of each call %s',
+    async state => {
+      const db = await open(servers)
+      const session = db.session()
+
+      if (state === 'in session.transaction()') {
+        await expectThreeNights(db.pool, await session.transaction(({ query }) => book(query)), state)
+        return
+      }
+      for (const way of engine === 'mysql' ? ['query', 'execute', 'options'] : ['query', 'options']) {
+        const client = await driver.checkOut(session.pool)
+        if (state === 'in a transaction') await client.query('BEGIN')
+        const room = await book(sendersOf(engine, client)[way]!)
+        if (state === 'in a transaction') await client.query('COMMIT')
+        client.release()
+
+        await expectThreeNights(db.pool, room, way)
+      }
+    },
+  )
+
+  test('reads with the values of the call, also through a cursor', async () => {
+    const client = await driver.checkOut((await open(servers)).session().pool)
+    const code = Buffer.from([1])
+
+    const reading = sendersOf(engine, client).query!(ECHO[engine], [code]).then(driver.rowsIn)
+    const streaming =
+      engine === 'mysql'
+        ? (client.raw as mysql.PoolConnection).query(ECHO.mysql, [code]).stream().toArray()
+        : (client.raw as pg.PoolClient).query(new Cursor(ECHO.postgres, [code])).read(2)
+    code[0] = 2
+
+    expect(await Promise.all([reading, streaming])).toEqual(Array(2).fill([{ code: Buffer.from([1]) }]))
+    client.release()
+  })
+
+  test('copies values only if their statement waits', async () => {
+    const client = await driver.checkOut((await open(servers)).session().pool)
+    let copies = 0
+    class CountedBytes extends Uint8Array {
+      override slice(): Uint8Array<ArrayBuffer> {
+        copies++
+        return Uint8Array.from(this)
+      }
+    }
+    const insert = () => sendersOf(engine, client).query!(INSERT[engine], [0, null, new CountedBytes(1)])
+    await client.query('BEGIN')
+    await insert()
+
+    copies = 0
+    const first = insert()
+    expect(copies).toBe(0)
+    const second = insert()
+    expect(copies).toBe(1)
+
+    await Promise.all([first, second])
+    await client.query('ROLLBACK')
+    client.release()
+  })
+
+  test.for([undefined, 'commit-wait'])(
+    'that has only read can write while the database closes (guarantee: %s)',
+    async guarantee => {
+      const db = await open(servers, guarantee && { guarantee })
+      const client = await driver.checkOut(guarantee ? db.pool : db.session().pool)
+      const id = newId()
+      await client.query('SELECT 1')
+
+      const closed = db.close()
+      await client.query('SELECT 1')
+      await client.query(`INSERT INTO notes VALUES (${id})`)
+      client.release()
+      await closed
+
+      expect(await servers.cluster.query('primary', `SELECT id FROM notes WHERE id = ${id}`)).toHaveLength(1)
+    },
+  )
+
+  test('finishes a write that still waits for its connection at pool.end()', async () => {
+    const db = await open(servers)
+    const id = newId()
+
+    await db.session().run(async () => {
+      const client = await driver.checkOut(db.pool)
+      const writes = [client.query('SELECT 1'), client.query(`INSERT INTO notes VALUES (${id})`)]
+      const ended = new Promise(resolve => db.pool.end(() => resolve(undefined)))
+      // mysql2's pool takes its connections back by itself.
+      if (engine === 'postgres') client.release()
+      await Promise.all([...writes, ended])
+    })
+
+    expect(await servers.cluster.query('primary', `SELECT id FROM notes WHERE id = ${id}`)).toHaveLength(1)
+  })
+})
