@@ -101,7 +101,7 @@ class Site {
       session.setGuarantee('monotonic-reads')
       session.causal.saw(at(this.commit()))
     }
-    if (work === 'stream') session.expectLateWrites(30_000)
+    if (work === 'stream') session.clientTokens.expectLateWrites(30_000)
     if (work === 'log-out') session.end()
 
     return () => {

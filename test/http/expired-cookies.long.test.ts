@@ -162,7 +162,7 @@ describe.each([
 
   test('a WebSocket whose window has ended does not need the primary', async () => {
     const { cluster, db, pass, browser } = await begin()
-    const handshake = await browser.send(db, 'GET', async session => session.expectLateWrites(MINUTE))
+    const handshake = await browser.send(db, 'GET', async session => session.clientTokens.expectLateWrites(MINUTE))
     handshake.arrive()
     await pass(3 * MINUTE)
     cluster.stop('a')
@@ -177,7 +177,7 @@ describe.each([
   ])('a write that a stream makes long after its window is seen by a process that is %s', async (_, idleAfterMs) => {
     const { db, start, pass, othersWrite, during, pauseReplicas, browser } = await begin()
     const reader = await start('reader', idleAfterMs)
-    ;(await browser.send(db, 'POST', async session => session.expectLateWrites(MINUTE))).arrive()
+    ;(await browser.send(db, 'POST', async session => session.clientTokens.expectLateWrites(MINUTE))).arrive()
     await othersWrite()
     await pass(3 * MINUTE)
     pauseReplicas()
@@ -189,7 +189,7 @@ describe.each([
   test('an ended stream needs the primary only once', async () => {
     const { db, pass, othersWrite, pauseReplicas, browser } = await begin()
     await browser.write(db, 'k')
-    ;(await browser.send(db, 'POST', async session => session.expectLateWrites(MINUTE))).arrive()
+    ;(await browser.send(db, 'POST', async session => session.clientTokens.expectLateWrites(MINUTE))).arrive()
     await pass(3 * MINUTE)
     await browser.read(db, 'k')
     await pass(1_000)
@@ -233,7 +233,7 @@ describe.each([
     const { result: session } = (await browser.send(db, 'GET', async session => session)).arrive()
     const ladder = [replica({ maxLagMs: 60 * MINUTE }), primary()]
     const read = async (each: SimulatedSession) => (await during(() => each.read(['late'], { ladder })))[0].value
-    expect(await read(db.session(session.accepted))).toBe(null)
+    expect(await read(db.session(session.clientTokens.accepted))).toBe(null)
     for (const each of [session.fork(), db.session(session.token()), db.session().merge(session)]) {
       expect(await read(each)).toBe('written')
     }
@@ -241,7 +241,7 @@ describe.each([
 
   test('a call to a service covers the late writes of a client that has no other', async () => {
     const { db, pass, browser } = await begin()
-    ;(await browser.send(db, 'GET', async session => session.expectLateWrites(MINUTE))).arrive()
+    ;(await browser.send(db, 'GET', async session => session.clientTokens.expectLateWrites(MINUTE))).arrive()
     await pass(3 * MINUTE)
 
     const { result: currentSession } = (await browser.send(db, 'GET', async session => session)).arrive()

@@ -76,7 +76,7 @@ export const REGION_MUTANTS: readonly Mutant[] = [
     breaks: 'a user on a new device counts as one who has written in no other region',
     edits: [
       {
-        file: 'src/core/session/session.js',
+        file: 'src/core/session/client-tokens.js',
         find: 'const isUnsure = uncertain || isOnNewDevice',
         replace: 'const isUnsure = false',
       },

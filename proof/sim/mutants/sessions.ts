@@ -84,7 +84,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
   {
     name: 'unknown-user-has-not-written',
     breaks: 'a known user without a token counts as one without writes',
-    edits: [{ file: 'src/core/session/session.js', find: 'return isCertain ?', replace: 'return true ?' }],
+    edits: [{ file: 'src/core/session/client-tokens.js', find: 'return isCertain ?', replace: 'return true ?' }],
     focus: { store: false },
   },
   {

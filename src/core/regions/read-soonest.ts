@@ -162,7 +162,7 @@ class ReadInRegions<R> {
     await other.whenPolled()
     if (!other.isReachable) throw new Error('this region does not respond')
 
-    const token = session.clientToken(part === 'known' ? this.#known : this.#required)
+    const token = session.clientTokens.encode(part === 'known' ? this.#known : this.#required)
     const own = other.session(token, { user, guarantee, ladder, quiet })
     own.served.isUncounted = true
     shareFailedWaits(session, own)

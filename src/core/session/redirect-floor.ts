@@ -15,7 +15,7 @@
  */
 import type { Cluster } from '../cluster/cluster.js'
 import type { Position } from '../position/position.js'
-import type { ConsistencyToken, TokenCodec } from '../token/codec.js'
+import type { TokenCodec } from '../token/codec.js'
 import { type Guarantee, type History, neededBy } from '../token/history.js'
 
 const MAX_CLOCK_SKEW_MS = 60_000
@@ -35,9 +35,9 @@ interface RedirectFloors {
   endRedirect(): void
 }
 
-/** `token` must have been verified. */
-export function redirectOf(token: ConsistencyToken, issuedAt: number, codec: TokenCodec): Redirect {
-  return { issuedAt, before: Math.min(codec.noteSeen(token), issuedAt + MAX_CLOCK_SKEW_MS) }
+/** `seenAt`: when this process first saw the redirect's token. */
+export function redirectOf(issuedAt: number, seenAt: number): Redirect {
+  return { issuedAt, before: Math.min(seenAt, issuedAt + MAX_CLOCK_SKEW_MS) }
 }
 
 /** A redirect whose floor covers both. */

@@ -109,7 +109,7 @@ describe('a session whose user becomes known later', () => {
       expect(late.user).toEqual(early.user)
       expect(late.author).toEqual(early.author)
       expect(late.changed).toBe(false)
-      expect(late.accepted).toEqual(early.accepted)
+      expect(late.clientTokens.accepted).toEqual(early.clientTokens.accepted)
     }
   })
 

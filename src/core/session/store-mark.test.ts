@@ -155,10 +155,10 @@ test("the floor reaches a job's token, but a client's only if it may hide a writ
   await session.startLookup()
 
   expect(writesIn(session.token())).toEqual(at(9))
-  expect(writesIn(session.clientToken())).toEqual(at(1))
+  expect(writesIn(session.clientTokens.forClient())).toEqual(at(1))
 
   await session.wrote(at(5))
-  expect(writesIn(session.clientToken())).toEqual(at(9))
+  expect(writesIn(session.clientTokens.forClient())).toEqual(at(9))
 })
 
 test("a fork's writes are stored for the user whom its origin identifies", async () => {

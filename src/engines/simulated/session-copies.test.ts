@@ -75,7 +75,7 @@ const FLOORS: Record<string, Kind> = {
   'the floor of expired cookies': {
     open({ db, token, now }) {
       const session = db.session(token)
-      session.allowForExpiredTokens(now())
+      session.clientTokens.allowForExpired(now())
       return session
     },
   },

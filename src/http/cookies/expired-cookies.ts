@@ -77,10 +77,10 @@ export function allowForExpiredCookies(session: Session, browser: BrowserState):
   const lasts = browser.lasting.lastsOf(session)
   const lapsed = lasts.filter(last => !isComplete(last, session, browser))
   const bounds = [...lapsed.map(last => expiredBefore(last, browser)), ...lateWindows(lasts, browser)]
-  if (bounds.length === 0 || session.accepted.length === 0) return
+  if (bounds.length === 0 || session.clientTokens.accepted.length === 0) return
 
   const covered = lapsed.filter(last => isOldUncertainty(last, browser)).map(({ token }) => token)
-  session.allowForExpiredTokens(Math.max(...bounds), covered)
+  session.clientTokens.allowForExpired(Math.max(...bounds), covered)
 
   // The fallback token makes the session uncertain.
   if (lapsed.some(last => mayLackRemoteWrites(last, session, browser))) session.merge(fallbackCookie(session.codec).value)
@@ -93,7 +93,8 @@ function isComplete(last: Last, session: Session, browser: BrowserState): boolea
 }
 
 /** A token says nothing about the expired tokens of another user of the browser. */
-function isOnlyUser(token: string, { accepted }: Session): boolean {
+function isOnlyUser(token: string, session: Session): boolean {
+  const { accepted } = session.clientTokens
   if (!accepted.includes(token)) return false
   return accepted.every(other => other === token || sameAudience(readToken(other)!, readToken(token)!))
 }

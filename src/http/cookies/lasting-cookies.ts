@@ -84,7 +84,7 @@ class Group {
 
   /** Whether the session's database has this secret. */
   isKnownTo(session: Session): boolean {
-    return this.tokens.some(token => session.accepted.includes(token) || isSignedFor(session, token))
+    return this.tokens.some(token => session.clientTokens.accepted.includes(token) || isSignedFor(session, token))
   }
 }
 

@@ -25,7 +25,7 @@ export interface NotedTokens {
 
 /** The note for `token`, which `session.token()` has just returned. `undefined`: the token alone serves as well. */
 export function expiredNoteFor(session: Session, token: string): string | undefined {
-  const parts = session.tokenWithoutExpired()
+  const parts = session.clientTokens.withoutTimedFloor()
   return parts && `${tokenName(token)}.${Math.ceil(parts.before)}.${parts.token}`
 }
 

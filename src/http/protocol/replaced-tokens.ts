@@ -23,8 +23,8 @@ export function combinedToken(session: Session, received: readonly string[]): st
   // A session without a user must not combine a user's tokens. The result would not be bound to the user. So at
   // the user's next request, it would not prove that all of the user's writes are known. These tokens wait for
   // that request.
-  if (received.length < 2 || session.isOfSomebody || session.causal.isEmpty) return undefined
-  const issued = session.clientToken()
+  if (received.length < 2 || session.clientTokens.isOfSomebody || session.causal.isEmpty) return undefined
+  const issued = session.clientTokens.forClient()
   const wanted = readToken(issued)
   // An uncertain session always issues a new token. A received token may look the same, but stand for another write of
   // unknown position. A concurrent response may find the position of only one of the two writes.
@@ -34,7 +34,7 @@ export function combinedToken(session: Session, received: readonly string[]): st
   //
   // Only accepted tokens qualify. A refused one may be forged, and the client would be left with a token that
   // is always refused.
-  const sufficient = session.accepted.filter(text => {
+  const sufficient = session.clientTokens.accepted.filter(text => {
     const content = readToken(text)
     return (
       content !== undefined &&
@@ -56,9 +56,9 @@ export function combinedToken(session: Session, received: readonly string[]): st
  */
 export function tokensReplacedBy(session: Session, issued: string, received: readonly string[]): readonly string[] {
   const replaced = received.filter(text => text !== issued)
-  const isJoined = (text: string) => session.accepted.includes(text)
+  const isJoined = (text: string) => session.clientTokens.accepted.includes(text)
   // The usual case: the session has accepted all tokens, and none is bound to another user.
-  if (!session.isOfSomebody && replaced.every(isJoined)) return replaced
+  if (!session.clientTokens.isOfSomebody && replaced.every(isJoined)) return replaced
   const own = readToken(issued)
   const ofOthers = new Map<string, TokenContent>()
   for (const text of replaced) {

@@ -72,7 +72,7 @@ export class RequestProblems {
 
   /** Returns the request's number. */
   begin(session: Session): number {
-    for (const token of session.accepted) {
+    for (const token of session.clientTokens.accepted) {
       const writer = this.#issuedTo.peek(tokenName(token))
       if (writer === undefined) continue
       this.#issuedTo.delete(tokenName(token))
@@ -88,7 +88,7 @@ export class RequestProblems {
     const key = fingerprintOf(request)
     const writer = this.#writers.get(key) ?? { points: 0, owesToken: false, lastRequest: 0 }
     this.#writers.set(key, writer)
-    this.#issuedTo.set(tokenName(request.session.clientToken()), writer)
+    this.#issuedTo.set(tokenName(request.session.clientTokens.forClient()), writer)
     if (writer.owesToken || request.number <= writer.lastRequest) return
     writer.owesToken = true
     writer.lastRequest = this.#requests
@@ -146,7 +146,7 @@ export function requestProblemsOf(db: object): RequestProblems {
 
 /** The client's tokens. Without any, a hash of whatever tells it from other clients. */
 function fingerprintOf({ session, headers, facts, address }: WatchedRequest): string {
-  if (session.accepted.length > 0) return session.accepted.map(tokenName).join()
+  if (session.clientTokens.accepted.length > 0) return session.clientTokens.accepted.map(tokenName).join()
   const person = session.user ?? facts.credentials ?? [address(), headers.get('X-Forwarded-For'), headers.get('Cookie')]
   // A page of the same origin sends `Origin` only with its writes.
   const page = headers.get('Sec-Fetch-Site')?.endsWith('-site') ? headers.get('Origin') : null

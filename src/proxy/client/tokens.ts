@@ -60,10 +60,10 @@ export class Tokens {
     if (this.session !== undefined) this.session.bookmark.isLongLived = this.#outlastsRequest()
 
     const expiredBefore = tokens.map(token => Number(EXPIRED.exec(token)?.[1] ?? 0)).reduce((a, b) => Math.max(a, b), 0)
-    if (expiredBefore > 0) this.session!.allowForExpiredTokens(expiredBefore)
+    if (expiredBefore > 0) this.session!.clientTokens.allowForExpired(expiredBefore)
 
     // The doubt must show in the token: a pooler, or a second SET, carries nothing else on.
-    const lacksTokens = this.session?.accepted.length ? hasMark(DROPPED) : request.hasCredentials
+    const lacksTokens = this.session?.clientTokens.accepted.length ? hasMark(DROPPED) : request.hasCredentials
     if (lacksTokens || real.length > MAX_TOKENS || hasMark(UNKNOWN)) this.session!.causal.doubt()
   }
 
@@ -118,6 +118,6 @@ export class Tokens {
 }
 
 function textOf(session: Session): string {
-  if (session.changed || session.accepted.length > 1) return session.token()
-  return session.accepted[0] ?? NONE
+  if (session.changed || session.clientTokens.accepted.length > 1) return session.token()
+  return session.clientTokens.accepted[0] ?? NONE
 }

@@ -119,7 +119,7 @@ describe('a read sees the commit of an outsider', () => {
     expect(await nOf(db.eventual.query(READ, [], { guarantee: 'latest' }))).toBe(n)
     expect(await nOf(session.transaction(tx => tx.query(READ), { readOnly: true, guarantee: 'latest' }))).toBe(n)
     expect(await nOf(session.query(READ))).toBeLessThan(n)
-    session.expectLateWrites(600_000)
+    session.clientTokens.expectLateWrites(600_000)
     expect(await nOf(session.fork().query(READ))).toBe(n)
     expect(last()?.guarantee).toBe('latest')
   })
