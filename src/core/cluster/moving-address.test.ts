@@ -78,6 +78,17 @@ test('an old connection does not overrule a newer one, but the address may move 
   expect([node.incarnation, node.role]).toEqual(['server A', 'replica'])
 })
 
+test('between two replicas, the latest answer counts, however old its connection is', async () => {
+  const { clock, cluster } = await started()
+  const node = cluster.node('r1')
+  await clock.advance(1_000)
+
+  cluster.observe(node, answer('replica', 100, clock.now(), { incarnation: 'server C' }))
+  cluster.observe(node, answer('replica', 50, clock.now(), { incarnation: 'server B', connectedAt: 0 }))
+
+  expect([node.incarnation, node.applied]).toEqual(['server B', 50n])
+})
+
 test('refused writes share one round of new connections', async () => {
   const { monitor, counts, leadsTo, switchOver, picture } = await started()
   switchOver()

@@ -100,6 +100,24 @@ describe('the servers are listed one by one', () => {
   })
 })
 
+test('a reader address that alternates between replicas keeps its connections, although it is not marked as balanced', async () => {
+  const ports = cluster.replicas.map(replica => portOf(cluster.url(replica)))
+  const reader = await tcpProxy(ports[0]!, connection => ports[connection % ports.length]!)
+  onTestFinished(() => reader.close())
+  const replicas = [{ name: 'reader', url: withPort(cluster.url('primary'), reader.port) }]
+  const config = { waitForCatalog: true, secret: SECRET, pool: { max: 6, idleTimeoutMillis: BEYOND_PATIENCE_MS } }
+  db = await tidemark({ ...options(), ...config, authority: undefined, primary: cluster.url('primary'), replicas })
+  const pool = db.partsForAdapter().core.nodes[1]!.pool
+  let logins = 0
+  pool.on('connect', () => logins++)
+  const readOnce = () => db.session().query('SELECT * FROM notes')
+
+  for (let page = 0; page < 20; page++) await Promise.all(Array.from({ length: 6 }, readOnce))
+
+  expect(logins).toBeGreaterThan(0)
+  expect(logins, 'logins for 120 reads').toBeLessThan(20)
+})
+
 describe('the address itself is the node for writes', () => {
   test('it moves while connections to the old primary still work: writes follow', async () => {
     const url = withPort(cluster.url('primary'), address.port)
