@@ -108,17 +108,20 @@ async function openBehindPooler(cluster: Cluster, replicaUrl: string) {
   return { db, addressAfterSilence }
 }
 
-test.skipIf(pgBouncerMissing)('a pooler that answers only logins is left, unless writes would get another user', async () => {
+test.skipIf(pgBouncerMissing)('a pooler that answers only logins is left, unless writes could lose their rights', async () => {
   const cluster = await startCluster({ replicas: 1 })
   onTestFinished(() => cluster.close())
   await cluster.query('primary', "CREATE TABLE notes (id int); CREATE USER reader PASSWORD 'reader' IN ROLE pg_monitor")
   await cluster.caughtUp()
   const asReader = Object.assign(new URL(cluster.url('replica-1')), { username: 'reader', password: 'reader' }).href
+  const asReadOnly = `${cluster.url('replica-1')}?options=${encodeURIComponent('-c default_transaction_read_only=on')}`
   const sameUser = await openBehindPooler(cluster, cluster.url('replica-1'))
   const otherUser = await openBehindPooler(cluster, asReader)
+  const readOnly = await openBehindPooler(cluster, asReadOnly)
   await cluster.stop('primary')
   await cluster.promote('replica-1')
 
-  expect(await Promise.all([sameUser.addressAfterSilence(), otherUser.addressAfterSilence()])).toEqual(['replica', 'pooler'])
+  const addresses = await Promise.all([sameUser, otherUser, readOnly].map(each => each.addressAfterSilence()))
+  expect(addresses).toEqual(['replica', 'pooler', 'pooler'])
   await sameUser.db.session().query('INSERT INTO notes VALUES (1)')
 })
