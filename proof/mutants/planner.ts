@@ -138,15 +138,9 @@ export const PLANNER_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/engines/postgres/send/short-answer.ts', [
     [
       'short-answer-trusted',
-      'row.note || rememberedIncarnation(lease, row)',
-      'lease.incarnation',
+      'pooledRowOf(reply.position as ShortRow | undefined, lease)',
+      '{ ...pooledRowOf(reply.position as ShortRow | undefined, lease), incarnation: lease.incarnation }',
       short('writes that a promoted server lacks are reported'),
-    ],
-    [
-      'postmaster-start-trusted',
-      'incarnationOf(pid,',
-      'incarnationOf(identity.pid,',
-      short('a crash that the postmaster survives is noticed'),
     ],
   ]),
   ...mutantsOf('src/engines/postgres/server/reset-statements.ts', [

@@ -14,7 +14,7 @@ import { readYourWrites } from '../../../src/http/express.js'
 import { startProxy } from '../../../src/proxy/in-process.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { compiledTree } from '../../support/compiled-tree.js'
-import { warm } from '../../support/database.js'
+import { portOf, warm } from '../../support/database.js'
 import { CREATE_APP, onClient, PATIENT } from '../../support/objects-page.js'
 import { PATIENCE_MS } from '../../support/patience.js'
 import { pgBouncerMissing, startPgBouncer } from '../../support/pgbouncer.js'
@@ -106,6 +106,22 @@ describe.skipIf(pgpoolMissing)('pgpool-II as the primary', () => {
     await using _proxy = await startProxy({ ...servers, logger, name: 'proxy' })
     expect(await statusFindings(Object.values(servers), [db])).toMatch(WARNING)
     await expect.poll(() => log.toSorted()).toEqual(['library', 'proxy'])
+  })
+
+  test('fails no statement, even if every connection balances to the standby', async () => {
+    await using pgpool = await startPgpool(cluster.urls, { backend_weight0: 0 })
+    await using db = await tidemark({ ...PATIENT, primary: pgpool.url, waitForCatalog: true, logger: { warn() {} } })
+    const session = db.session()
+    const save = "INSERT INTO photos VALUES ('pgpool')"
+    const where = 'SELECT inet_server_port() AS port, count(*) FROM photos'
+
+    await session.query(save)
+    await session.transaction(client => client.query(save))
+    for (const reader of [session, db.session(), db.eventual]) await reader.query('SELECT * FROM photos')
+
+    expect(await cluster.query('primary', "SELECT FROM photos WHERE author = 'pgpool'")).toHaveLength(2)
+    const { rows } = await onClient(pgpool.url, client => client.query(where))
+    expect(rows[0].port, 'pgpool does balance').toBe(portOf(cluster.url('replica-1')))
   })
 
   test.for([

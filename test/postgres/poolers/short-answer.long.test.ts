@@ -1,10 +1,13 @@
 /** Behind PgBouncer, a known primary gets short position queries. They still notice another server in its place. */
 import { execFileSync } from 'node:child_process'
 import { renameSync, rmSync } from 'node:fs'
+import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import type { PostgresSession, Tidemark } from '../../../src/engines/postgres/index.js'
+import type { PostgresSession, Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { openWaiting, portOf, until, withPort } from '../../support/database.js'
+import { settled } from '../../support/failover.js'
+import { lock, untilBlocked } from '../../support/locks.js'
 import { pgBouncerMissing, type Settings, startPgBouncer } from '../../support/pgbouncer.js'
 import { tcpProxy } from '../../support/tcp-proxy.js'
 
@@ -34,8 +37,8 @@ async function startPooler(settings: Settings) {
   return { ...pooler, relay }
 }
 
-async function open(url: string): Promise<Tidemark> {
-  const db = await openWaiting(cluster, { ...RARE_POLLS, nodes: [{ name: 'primary', url }], pool: { max: 1 } })
+async function open(url: string, polls: Partial<TidemarkConfig> = RARE_POLLS): Promise<Tidemark> {
+  const db = await openWaiting(cluster, { ...polls, nodes: [{ name: 'primary', url }], pool: { max: 1 } })
   onTestFinished(() => db.close())
   return db
 }
@@ -135,7 +138,7 @@ describe.skipIf(pgBouncerMissing)('behind PgBouncer', () => {
   })
   afterAll(() => cluster?.close())
 
-  test.each(Object.keys(POOLERS))('that %s, only a new backend gets the full query, and nothing runs twice', async kind => {
+  test.each(Object.keys(POOLERS))('that %s, a new backend needs no full query, and nothing runs twice', async kind => {
     const pooler = await startPooler({ ...POOLERS[kind], default_pool_size: 1 })
     const session = (await open(pooler.url)).session()
     const read = () => alone(session, FIND, [[]])
@@ -157,6 +160,27 @@ describe.skipIf(pgBouncerMissing)('behind PgBouncer', () => {
     expect(count('pg_last_wal_replay_lsn')).toBeLessThan(20)
   })
 
+  test('a write on a new backend is acknowledged without queueing at the pooler again', async () => {
+    const pooler = await startPooler({ default_pool_size: 1 })
+    const session = (await open(pooler.url)).session()
+    const nextInQueue = new pg.Client(pooler.url)
+    await nextInQueue.connect()
+    onTestFinished(() => nextInQueue.end())
+    await alone(session, SAVE)
+    await pooler.command('RECONNECT')
+
+    const unlock = await lock({ cluster }, 'notes')
+    const saving = alone(session, SAVE)
+    await untilBlocked({ cluster }, [SAVE])
+    // This transaction takes the pooler's only session after the write, and keeps it.
+    const beginning = nextInQueue.query('BEGIN')
+    await unlock()
+    await beginning
+
+    expect((await settled(saving, 'the write')).rows).toHaveLength(1)
+    expect(session.history.uncertain).toBe(false)
+  })
+
   test('a write stands if its short query fails', async () => {
     const { url, relay } = await startPooler({})
     const session = (await open(url)).session()
@@ -175,18 +199,27 @@ describe.skipIf(pgBouncerMissing)('behind PgBouncer', () => {
     for (const author of authors) expect(author).toMatchObject({ failures: 0, reports: 0 })
   })
 
-  test('a crash that the postmaster survives is noticed', async () => {
+  test('a crash that the postmaster survives is noticed by the monitor, and hides no write', async () => {
     const checkpointer = async () => {
       const rows = await cluster.query(primary, "SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'")
       return rows[0]!.pid as number
     }
+    const poolers = await Promise.all(Object.values(POOLERS).map(startPooler))
+    const polling = await Promise.all(poolers.map(async ({ url }) => new Author(await open(url, {}), alone)))
+    const unaware = await Promise.all(poolers.map(async ({ url }) => new Author(await open(url), alone)))
+    const authors = [...polling, ...unaware]
+    await Promise.all(authors.map(author => author.write()))
+    const incarnation = authors[0]!.incarnation
 
-    await replaceUnderTraffic(async () => {
-      const pid = await checkpointer()
-      process.kill(pid, 'SIGKILL')
-      await until(async () => (await checkpointer().catch(() => pid)) !== pid, 'the server has recovered')
-      return primary
-    })
+    await Promise.all(poolers.map(pooler => pooler.command('PAUSE')))
+    const pid = await checkpointer()
+    process.kill(pid, 'SIGKILL')
+    await until(async () => (await checkpointer().catch(() => pid)) !== pid, 'the server has recovered')
+    await Promise.all(poolers.map(pooler => pooler.command('RESUME')))
+
+    await until(() => polling.every(author => author.incarnation !== incarnation), 'the monitor has noticed')
+    await Promise.all(authors.map(author => author.playRound(true)))
+    for (const author of authors) expect(author).toMatchObject({ failures: 0, reports: 0, silentMisses: 0 })
   })
 
   test("a standby in the primary's place serves no stale read", async () => {

@@ -32,8 +32,8 @@ const SHORT = [
   [/pg_control_system.*server_version_num/s, '<check>'],
   [/pg_last_wal_replay_lsn/, '<position>'],
   [/^SELECT pg_catalog.pg_is_in_recovery\(\) AS recovering, NULL/, '<which server>'],
-  [/AS started WHERE/, '<short position>'],
-  [/AS started$/, '<short which server>'],
+  [/AS flushed, .* AS started\s/, '<short position>'],
+  [/AS started\s/, '<short which server>'],
 ] as const
 
 function describeMessage(type: string, body: Buffer): string {
