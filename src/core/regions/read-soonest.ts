@@ -20,7 +20,6 @@ import type { Clock } from '../support/clock.js'
 import { settleWithin } from '../support/settle-within.js'
 import { untilAborted } from '../support/until-aborted.js'
 import { type History, includesHistory } from '../token/history.js'
-import { failedWaitsOf, shareFailedWaits } from './failed-waits.js'
 import { knownHistory, type OtherRegion, type Regions } from './regions.js'
 
 /**
@@ -140,7 +139,7 @@ class ReadInRegions<R> {
     const mayHelp = hasPrecautions && this.#regions.lacks(this.#known)
     const answer = await this.#inTime(mayHelp ? complete.catch(() => this.#askOthers('known')) : complete)
 
-    if (!this.#signal.aborted) failedWaitsOf(this.#read.session).staysHere = answer === undefined
+    if (!this.#signal.aborted) this.#read.session.bookmark.failedWaits.staysHere = answer === undefined
     return answer
   }
 
@@ -165,7 +164,7 @@ class ReadInRegions<R> {
     const token = session.clientTokens.encode(part === 'known' ? this.#known : this.#required)
     const own = other.session(token, { user, guarantee, ladder, quiet })
     own.served.isUncounted = true
-    shareFailedWaits(session, own)
+    own.bookmark.shareFailedWaits(session.bookmark)
 
     const result = await there(own, this.#signal)
     const outcome = own.lastOutcome

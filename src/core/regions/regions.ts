@@ -10,7 +10,7 @@
  *
  * **If it does not arrive,** because the other region cannot be reached or replication stands still, the request goes
  * on without it. As long as that lasts, the outcome of a read and `session.lastWrite` say so. The token keeps the
- * position. The request does not wait for that region again (`failed-waits.ts`).
+ * position. The request does not wait for that region again (`session/failed-waits.ts`).
  *
  * **Example.** Ann writes in Europe at LSN 90, and reads in America. Her write arrives there at LSN 500, so her fence is 500.
  *
@@ -42,7 +42,6 @@ import type { Session, SessionOptions, Tokens } from '../session/session.js'
 import type { Clock } from '../support/clock.js'
 import { allWrites, EMPTY_HISTORY, type History, mapHistory, someTimeline } from '../token/history.js'
 import { Arrivals } from './arrivals.js'
-import { failedWaitsOf } from './failed-waits.js'
 import { OwnLog } from './own-log.js'
 import { RegionLagMeter } from './region-lag.js'
 import type { RegionRows } from './region-rows.js'
@@ -175,7 +174,7 @@ export class Regions {
     const missing = this.#missing(session)
     if (missing === undefined) return []
 
-    const failed = failedWaitsOf(session)
+    const failed = session.bookmark.failedWaits
     const mayHaveAll = !missing.isUnsure && !(failed.staysHere && failed.covers(this.#arrivals, missing.remote))
     if (!mayHaveAll && !this.lacks(knownHistory(session))) return []
 
@@ -225,7 +224,7 @@ export class Regions {
     const responses = await this.#queryRegions(remote, isUnsure)
     const { needed, lost, isAll } = responses
     const { here, wait } = await this.#waitFor(session, responses)
-    if (isUnsure && here === undefined) failedWaitsOf(session).staysHere = true
+    if (isUnsure && here === undefined) session.bookmark.failedWaits.staysHere = true
 
     return () => {
       if (isRead) session.served.waitedForRegion({ wait, waitedMs: clock.now() - startedAt })
@@ -240,7 +239,7 @@ export class Regions {
   /** Waits for the writes up to `needed`. If they arrive, the position `here` includes them. */
   async #waitFor(session: Session, { needed, isAll }: RemoteResponses): Promise<{ here?: Position; wait: RegionWait['wait'] }> {
     const { cluster, clock, log } = this.#options
-    const failed = failedWaitsOf(session)
+    const failed = session.bookmark.failedWaits
     const isVain = this.#arrivals.standsStill(needed)
     const canArrive = () => isAll && this.#areReachable(needed)
     const limitMs = () => {

@@ -2,6 +2,7 @@
 import type { Node } from '../node/node.js'
 import type { FencePosition } from '../routing/fence.js'
 import type { Requester } from '../routing/walk.js'
+import { FailedWaits } from './failed-waits.js'
 
 /**
  * A position of the primary that includes all that any server had shown up to some moment. It is empty until a position
@@ -55,6 +56,18 @@ export class Bookmark {
   ofRequest: Bookmark | undefined
   /** For the proxy, which sees no response: whether the session has lasted too long to be a request. */
   isLongLived: (() => boolean) | undefined
+  #failedWaits: FailedWaits | undefined
+
+  /** @internal The writes of other regions for which the caller has waited in vain. */
+  get failedWaits(): FailedWaits {
+    this.#failedWaits ??= new FailedWaits()
+    return this.#failedWaits
+  }
+
+  /** @internal This caller reads for `other` in a remote region, so its waits count as those of `other`. */
+  shareFailedWaits(other: Bookmark): void {
+    this.#failedWaits = other.failedWaits
+  }
 
   /** Notes an answer that has arrived. `all` must include it, and all earlier ones. */
   saw(source: Source, all: Ceiling): void {

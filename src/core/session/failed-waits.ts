@@ -6,9 +6,11 @@
  * write, because the outcome depends only on what has arrived.
  */
 import { Position } from '../position/position.js'
-import type { Bookmark } from '../session/bookmark.js'
-import type { Session } from '../session/session.js'
-import type { Arrivals } from './arrivals.js'
+
+/** The part of a region's `Arrivals` that is used here. */
+interface Arrivals {
+  missingOf(remote: Position): Position
+}
 
 export class FailedWaits {
   /** No other region could give the guarantee either, so they are asked again only for a known write. */
@@ -31,18 +33,4 @@ export class FailedWaits {
   #stillMissing(arrivals: Arrivals): Position {
     return arrivals.missingOf(this.#positions.get(arrivals) ?? Position.zero)
   }
-}
-
-/** The key is the bookmark, because a session shares it with its forks. */
-const failedWaits = new WeakMap<Bookmark, FailedWaits>()
-
-export function failedWaitsOf({ bookmark }: Session): FailedWaits {
-  const waits = failedWaits.get(bookmark) ?? new FailedWaits()
-  failedWaits.set(bookmark, waits)
-  return waits
-}
-
-/** `remote` reads for `session` in another region, so its waits count as those of `session`. */
-export function shareFailedWaits(session: Session, remote: Session): void {
-  failedWaits.set(remote.bookmark, failedWaitsOf(session))
 }
