@@ -14,7 +14,7 @@ const TUNING = new RegExp(
     'synchronous_commit|commit_siblings|password_encryption|md5_password_warnings|createrole_self_grant|file_copy_method',
     'gin_pending_list_limit|check_function_bodies|icu_validation_level|stats_fetch_consistency|synchronize_seqscans',
     'application_name|client_connection_check_interval|exit_on_error|local_preload_libraries',
-    String.raw`(pg_stat_\w+|auto_explain|pgaudit|pg_hint_plan)\.\w+`,
+    String.raw`(pg_stat_\w+|pg_(qualstats|wait_sampling|store_plans|show_plans)|auto_explain|pgaudit|pg_hint_plan)\.\w+`,
   ].join('|')})$`,
 )
 

@@ -5,6 +5,7 @@
  * role that may execute a function may validate it, and that loads its library.
  */
 
+import { shapesAnswers } from '../server/settings.js'
 import type { RunCatalogQuery } from './catalog-query.js'
 import { codeOf } from './error-code.js'
 import { CATALOG_SETTINGS, literal } from './name-list.js'
@@ -17,7 +18,8 @@ export const isPlainLibrary = (library: string): boolean => PLAIN.test(library)
 
 /**
  * PostgreSQL does not tell which library has defined a setting, and pgvector calls its own `hnsw.…` and `ivfflat.…`. So
- * every setting counts that a session can change, unless it is named after another extension.
+ * every setting counts that a session can change, unless it is named after another extension. A module such as `auto_explain`
+ * is no extension, so the caller also drops the settings that are known to change no row.
  */
 const settingsQuery = (library: string) => `
 select coalesce(json_agg(lower(name) order by lower(name)), '[]')::text as names from pg_settings
@@ -33,7 +35,7 @@ export async function settingsOfLibrary(library: string, query: RunCatalogQuery)
   try {
     const load = `select fmgr_c_validator(oid) from (${callable(library)}) p;`
     const [row] = await query<{ readonly names: string }>(`${CATALOG_SETTINGS} ${load} ${settingsQuery(library)}`)
-    return row === undefined ? 'any' : JSON.parse(row.names)
+    return row === undefined ? 'any' : (JSON.parse(row.names) as string[]).filter(shapesAnswers)
   } catch (error) {
     // The file or the function is missing, or the library refuses to be loaded after the server's start.
     if (/^(58|42|XX|0A|55000)/.test(codeOf(error))) return 'any'
