@@ -50,8 +50,8 @@ export const PLANNER_MUTANTS: readonly SourceMutant[] = [
     ['remote-apply-stays', "cleanUp('RESET synchronous_commit')", "cleanUp('SELECT')", rules('remote_apply ends with its write')],
     [
       'guard-allows-writes',
-      'inTurn([SET_READ_ONLY, ...around',
-      'inTurn([...around',
+      'preparesCleanUp) return inTurn([READ_ONLY, ...around',
+      'preparesCleanUp) return inTurn([...around',
       harmless('and that writes runs once, as a write: {"on":"primary"}'),
     ],
     ['guard-commits', '[STATEMENT, BEGIN, ROLLBACK]', '[STATEMENT]', LEAVES_NOTHING],

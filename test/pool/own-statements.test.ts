@@ -52,12 +52,12 @@ const logged = (text: string) => cluster.query('primary', 'select from log where
 
 test('a read does not run without its guard', async () => {
   const db = await open()
-  const sent = damage('replica-1', 'BEGIN READ ONLY')
+  const sent = damage('replica-1', 'BEGIN; SELECT')
   const session = db.session()
   await session.query('select 1; select title as unguarded from notes')
 
   expect(session.lastOutcome).toMatchObject({ node: 'primary' })
-  expect(sent()).toContain(')EGIN READ ONLY')
+  expect(sent()).toContain(')EGIN; SELECT')
   expect(sent()).not.toContain('as unguarded')
 })
 

@@ -4,6 +4,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { type Tidemark, type TidemarkConfig, tidemark } from '../../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { portOf, SECRET, until } from '../../support/database.js'
+import { PATIENCE_MS } from '../../support/patience.js'
 
 const DAY = 'SELECT at::text FROM events'
 const DOCS = 'SELECT tenant FROM docs'
@@ -12,7 +13,7 @@ const PLAIN = 'SELECT count(*) FROM words'
 
 let cluster: Cluster
 beforeAll(async () => {
-  cluster = await startCluster({ replicas: 1, settings: { timezone: 'UTC' } })
+  cluster = await startCluster({ replicas: 1, settings: { timezone: 'UTC', shared_preload_libraries: 'auto_explain' } })
   await cluster.query(
     'primary',
     `CREATE ROLE app LOGIN PASSWORD 'pw' IN ROLE pg_monitor; ALTER ROLE app SET app.tenant = 'a';
@@ -106,6 +107,31 @@ test("an extension's setting keeps only the reads that use it on the primary", a
   expect(await directly(SEARCH)).not.toEqual(before)
   await servedBy('replica', db, PLAIN)
   expect(lines).toEqual([expect.stringContaining('pg_trgm.similarity_threshold')])
+})
+
+test('a setting that only logs keeps no read from the replica, unless the read names it', async () => {
+  const NAMED = "SELECT current_setting('auto_explain.log_min_duration') FROM events"
+  await alterSystem('replica-1', 'auto_explain.log_min_duration', '10min')
+  const { db, lines } = await open()
+
+  await servedBy('replica', db, SEARCH)
+  expect(lines).toEqual([])
+  await untilLogged(db, lines, /auto_explain/, NAMED)
+  await servedBy('primary', db, NAMED)
+})
+
+test("with DEFERRABLE as the default, a read that runs code does not wait for another user's transaction", async () => {
+  const url = urlOf('primary', '-c default_transaction_isolation=serializable -c default_transaction_deferrable=on')
+  const { db } = await open({ primary: url, pool: { statement_timeout: PATIENCE_MS } })
+  await servedBy('primary', db, `/* tidemark: primary */ ${DOCS}`)
+
+  await onConnection(url, async other => {
+    await other.query("BEGIN; INSERT INTO words VALUES ('uncommitted')")
+    for (const text of [DOCS, `${DOCS}; ${DOCS}`]) {
+      const results = [await db.session().query(`/* tidemark: primary */ ${text}`)].flat()
+      expect(results.at(-1)!.rows).toEqual([{ tenant: 'a' }])
+    }
+  })
 })
 
 test("a tenant that only the primary's pool sets is never read on the replica, and is not logged", async () => {
