@@ -8,6 +8,7 @@ import type { InternalQueries } from '../server/internal-queries.js'
 import type { ServerIdentity } from '../server/position-query.js'
 import { isCleanUpIntact } from '../server/reset-statements.js'
 import type { SearchPath, StateUse } from '../statement/index.js'
+import type { SequenceUse } from '../statement/session-use.js'
 import type { Pooler } from './pooler.js'
 import { forgetSequences, noteReset } from './reset-connection.js'
 import type { TrackedParameters } from './tracked-parameters.js'
@@ -40,6 +41,11 @@ export interface Lease extends EngineLease {
    * tables. The state is cleared before the next user gets the connection.
    */
   uses(state: StateUse): void
+  /**
+   * To be called before each statement. Clears earlier users' values of `lastval()` and `currval()` if the statement may read
+   * them. A reset does not, because that also drops the ids that the session has cached: with CACHE 100, 99 of every 100.
+   */
+  usesSequences(use: SequenceUse): void
   /** To be called if the last statement's own request has reset the connection. A lease that a client keeps lacks this. */
   wasReset?(rows: readonly unknown[]): void
 }
@@ -99,6 +105,8 @@ export class PooledLease implements Lease {
   isReset = false
   readonly #home: Home
   #pipelined: boolean | undefined
+  /** Whether the present user may have advanced a sequence. Nothing is cleared then, because users must see their own values. */
+  #hasOwnSequences = false
 
   constructor(connection: Connection, tag: Tag, leasedAt: number, home: Home) {
     this.connection = connection
@@ -133,10 +141,19 @@ export class PooledLease implements Lease {
   uses(state: StateUse): void {
     const { tag } = this
     this.isReset = false
-    if (state === 'none' || tag.leftState === 'any') return
-    // Not if this user has used sequences, because users must see their own values.
-    if (state === 'any' && tag.leftState === 'none' && tag.hasOldSequences) forgetSequences(this.connection)
-    tag.leftState = state
+    if (state !== 'none' && tag.leftState !== 'any') tag.leftState = state
+  }
+  usesSequences({ readsSequences, advancesSequences }: SequenceUse): void {
+    const { tag } = this
+    if (readsSequences && tag.hasOldSequences && !this.#hasOwnSequences && this.#keepsSession) {
+      forgetSequences(this.connection)
+      tag.hasOldSequences = false
+    }
+    this.#hasOwnSequences ||= advancesSequences && tag.role !== 'replica'
+  }
+  /** Whether two requests reach the same database session. */
+  get #keepsSession(): boolean {
+    return this.tag.pooler?.mode !== 'transaction' || this.connection.getTransactionStatus?.() !== 'I'
   }
   wasReset(rows: readonly unknown[]): void {
     if (this.preparesCleanUp && !isCleanUpIntact(rows)) return
@@ -152,6 +169,8 @@ export class PooledLease implements Lease {
     // closes it.
     if (!discard && this.#pipelined !== undefined) setPipelined(this.connection, this.#pipelined)
     this.#pipelined = undefined
+    this.tag.hasOldSequences ||= this.#hasOwnSequences
+    this.#hasOwnSequences = false
     this.#home.release(this, discard || this.isSpoiled)
   }
 }

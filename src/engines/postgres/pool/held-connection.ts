@@ -304,7 +304,9 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
     this.#leavesAny ||= reachesCode === true || state === 'any'
     // The lease may send DISCARD SEQUENCES. That would take the snapshot before a LOCK or a SET TRANSACTION, or fail.
     const waits = this.inTransaction && (!statement.takesSnapshot || this.transaction.hasFailed)
-    if (!waits) this.lease.uses(this.#leavesAny ? 'any' : state)
+    if (!waits) this.lease.usesSequences(sent.classified)
+    else if (statement.isMulti) this.lease.usesSequences({ ...sent.classified, readsSequences: false })
+    this.lease.uses(this.#leavesAny ? 'any' : state)
     this.#mayHoldLock ||= takesLock(statement)
     if (statement.changesReading || (state === 'any' && statement.kind !== 'session')) this.transaction.kept.searchPath = null
     this.#noteRole(sent)

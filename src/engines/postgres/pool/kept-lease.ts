@@ -6,6 +6,7 @@ import type { Connection } from '../driver/driver.js'
 import type { InternalQueries } from '../server/internal-queries.js'
 import type { ServerIdentity } from '../server/position-query.js'
 import type { SearchPath, StateUse } from '../statement/index.js'
+import type { SequenceUse } from '../statement/session-use.js'
 
 /**
  * Wraps the lease of a client that keeps its connection. The code that sends a statement calls `release` after each
@@ -53,6 +54,9 @@ export class KeptLease implements Lease {
   }
   uses(state: StateUse): void {
     this.#lease.uses(state)
+  }
+  usesSequences(use: SequenceUse): void {
+    this.#lease.usesSequences(use)
   }
   lend(pipeline: boolean): void {
     this.#lease.lend(pipeline)

@@ -14,7 +14,16 @@ import { RUNS_UNSEEN_SQL } from './effects.js'
 import { Inspection } from './inspection.js'
 import { isPlainLibrary } from './libraries.js'
 import { EVERY } from './name-list.js'
-import { ANY_USE, joined, LEAVES_SETTINGS, leavesMore, NO_USE, type SessionUse, USES_TIME } from './session-use.js'
+import {
+  ADVANCES_SEQUENCES,
+  ANY_USE,
+  joined,
+  LEAVES_SETTINGS,
+  leavesMore,
+  NO_USE,
+  type SessionUse,
+  USES_TIME,
+} from './session-use.js'
 import type { Statement } from './statement.js'
 import { changedBy } from './table-scopes.js'
 
@@ -73,6 +82,7 @@ class Walk {
   #rowsOf(way: string, name: string): readonly CatalogRow[] {
     const { effects, scopes, names } = this.#catalog
     if (way === 'insert' || way === 'write') {
+      this.#add(ADVANCES_SEQUENCES)
       const changed = changedBy([{ schema: undefined, name, inserts: way === 'insert' }], this.#catalog)
       for (const table of [...changed].flatMap(each => scopes.family(each)))
         this.#keys.add(`target ${table}`).add(`word ${table}`)

@@ -1,6 +1,13 @@
 /** Which settings a statement reads, and what it leaves in its session. */
 
-export interface SessionUse {
+/** What a statement does with the values that a session keeps for `lastval()` and `currval()`. */
+export interface SequenceUse {
+  readonly readsSequences: boolean
+  /** Any write counts, since a column's default may call `nextval()`. */
+  readonly advancesSequences: boolean
+}
+
+export interface SessionUse extends SequenceUse {
   /**
    * The settings that may be read by name, or by an extension in C: in lower case, and sorted. `pg_settings` may not
    * list those with a dot. `any`: a name is computed, or code is not understood.
@@ -21,13 +28,33 @@ export interface SessionUse {
   readonly dependsOnTransaction: boolean
 }
 
-export const NO_USE: SessionUse = Object.freeze({ readsSettings: [], leaves: 'nothing', dependsOnTransaction: false })
-export const ANY_USE: SessionUse = Object.freeze({ readsSettings: 'any', leaves: 'anything', dependsOnTransaction: true })
+export const NO_USE: SessionUse = Object.freeze({
+  readsSettings: [],
+  leaves: 'nothing',
+  dependsOnTransaction: false,
+  readsSequences: false,
+  advancesSequences: false,
+})
+export const ANY_USE: SessionUse = Object.freeze({
+  readsSettings: 'any',
+  leaves: 'anything',
+  dependsOnTransaction: true,
+  readsSequences: true,
+  advancesSequences: true,
+})
 export const USES_TIME: SessionUse = Object.freeze({ ...NO_USE, dependsOnTransaction: true })
 export const LEAVES_SETTINGS: SessionUse = Object.freeze({ ...USES_TIME, leaves: 'settings' })
 /** A function's open cursor ties its transaction to one server, as a function's local setting does. */
 export const LEAVES_CURSOR = LEAVES_SETTINGS
 export const LEAVES_ANYTHING: SessionUse = Object.freeze({ ...NO_USE, leaves: 'anything' })
+export const ADVANCES_SEQUENCES: SessionUse = Object.freeze({ ...NO_USE, advancesSequences: true })
+const READS_SEQUENCES: SessionUse = Object.freeze({ ...NO_USE, readsSequences: true })
+
+/** What a call of the function `name` does with sequences. */
+export function sequenceUseOf(name: string): SessionUse {
+  if (name === 'lastval' || name === 'currval') return READS_SEQUENCES
+  return name === 'nextval' || name === 'setval' ? ADVANCES_SEQUENCES : NO_USE
+}
 
 /** `name` is `undefined` if it is computed. */
 export const reading = (name: string | undefined): SessionUse => ({
@@ -62,6 +89,8 @@ export function joined(one: SessionUse, other: SessionUse): SessionUse {
     readsSettings: names === undefined || names.size > MAX_NAMES ? 'any' : [...names].sort(),
     leaves: leavesMore(one, other) ? one.leaves : other.leaves,
     dependsOnTransaction: one.dependsOnTransaction || other.dependsOnTransaction,
+    readsSequences: one.readsSequences || other.readsSequences,
+    advancesSequences: one.advancesSequences || other.advancesSequences,
   }
 }
 

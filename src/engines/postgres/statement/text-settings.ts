@@ -9,6 +9,7 @@ import {
   OF_TRANSACTION,
   reading,
   type SessionUse,
+  sequenceUseOf,
   settingName,
   TIME_LITERAL,
   USES_TIME,
@@ -48,6 +49,7 @@ export class TextSettings {
   noteField(name: string): void {
     if (name === 'current_setting') this.#add(reading(undefined))
     if (STATEFUL.has(name)) this.#add(LEAVES_ANYTHING)
+    this.#add(sequenceUseOf(name))
   }
 
   #noteCall(call: Fields): void {
@@ -55,6 +57,7 @@ export class TextSettings {
     const [setting, , isLocal] = argumentsOf(call.args, ['setting_name', 'new_value', 'is_local'])
     if (name === 'current_setting') this.#add(reading(constantName(setting)))
     if (OF_TRANSACTION.test(name)) this.#add(USES_TIME)
+    this.#add(sequenceUseOf(name))
     // It only takes locks away. Pools send it when they take a connection back.
     if (STATEFUL.has(strings(call.funcname).at(-1) ?? '') && name !== 'pg_advisory_unlock_all') this.#add(LEAVES_ANYTHING)
     if (name !== 'set_config') return
