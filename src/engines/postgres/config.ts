@@ -11,9 +11,9 @@ export { type AuthorityFunction, DEFAULTS, type MonitorOptions }
 export interface NodeOptions extends SqlNodeOptions<pg.PoolConfig, pg.Pool> {
   /**
    * For a server behind a pooler: the URL of the same server without the pooler. While that server is the primary, each active
-   * process keeps one connection there, so that commit wait can stop waiting for a dead replica. A user, password, database or
-   * TLS setting that the URL leaves out is taken from the server's other options. If the URL does not work, Tidemark logs a
-   * warning and uses the pooler. Default: none.
+   * process keeps one connection there, which makes checks for migrations cheaper, and lets commit wait stop waiting for a dead
+   * replica. A user, password, database or TLS setting that the URL leaves out is taken from the server's other options. If the URL
+   * does not work, Tidemark logs a warning and uses the pooler. Default: none.
    */
   readonly directUrl?: string | undefined
 }

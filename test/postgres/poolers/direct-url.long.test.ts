@@ -1,4 +1,4 @@
-/** Commit wait behind PgBouncer, with the option `directUrl`. The last test changes the primary. */
+/** Commit wait and the checks for migrations behind PgBouncer, with the option `directUrl`. The last test changes the primary. */
 import { chownSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import knex from 'knex'
 import { Sequelize } from 'sequelize'
@@ -11,8 +11,9 @@ import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { Link } from '../../../src/testing/network/link.js'
 import { createWorkspace } from '../../../src/testing/workspace.js'
 import { selfSigned } from '../../proxy/certificate.js'
-import { portOf, until, withPort } from '../../support/database.js'
+import { portOf, SECRET, until, withPort } from '../../support/database.js'
 import { type PgBouncer, pgBouncerMissing, startPgBouncer } from '../../support/pgbouncer.js'
+import { tcpProxy } from '../../support/tcp-proxy.js'
 import { tlsMissing } from '../../support/tls-only.js'
 
 const REPLICA = 'replica-1'
@@ -166,6 +167,38 @@ describe.skipIf(pgBouncerMissing)('directUrl', () => {
     await workUntil(process, process, 'the entry stands', async () => (await entries()).length === 1)
     await workUntil(process, process, 'a write ends its wait early', isDone)
     expect(process.reports()).toEqual([])
+  })
+
+  test('with sessions, checks for migrations use it with a kept plan, and the pooler while it is cut', async () => {
+    const relay = await tcpProxy(portOf(plainUrl('primary')))
+    onTestFinished(() => relay.close())
+    const requests: string[] = []
+    const count = (text: string) => requests.filter(request => request.includes(text)).length
+    relay.onRequest = chunk => requests.push(chunk.toString())
+    const sessions = { guarantee: 'read-your-writes', commitWaitMs: undefined, secret: SECRET } as const
+    const { db } = await start({ primary: withPort(plainUrl('primary'), relay.port) }, sessions)
+    const readsOnReplica = async () => {
+      // Without a commit, a check needs no fingerprint.
+      await cluster.query('primary', 'INSERT INTO items VALUES ($1)', [++ids])
+      const session = db.session()
+      await session.query('SELECT answer()')
+      return session.lastOutcome?.node === REPLICA
+    }
+    const define = (volatility: string) =>
+      cluster.query(
+        'primary',
+        `CREATE OR REPLACE FUNCTION answer() RETURNS int ${volatility} LANGUAGE plpgsql AS 'BEGIN RETURN 1; END'`,
+      )
+    await define('STABLE')
+
+    await until(async () => (await readsOnReplica()) && count('execute tidemark_fingerprint') > 3, 'checks use the directUrl')
+    expect(count('prepare tidemark_fingerprint')).toBe(1)
+    await define('VOLATILE')
+    await until(async () => !(await readsOnReplica()), 'the migration is noticed')
+
+    await relay.close()
+    await define('STABLE')
+    await until(readsOnReplica, 'the next migration is noticed through the pooler')
   })
 
   test("attach() adds it to the ORM's primary and replicas", async () => {

@@ -1,8 +1,10 @@
 /**
- * The connection to a server's `directUrl`, which carries position queries and the entry of commit wait past a pooler.
+ * The connection to a server's `directUrl`, which carries position queries, the entry of commit wait and the checks for
+ * migrations past a pooler.
  *
  * **The problem.** An entry belongs to a database session, and a pooler lends each session to many clients. A process behind
- * a pooler therefore has no entry, and may never skip a dead replica (`core/commit-wait/in-sync.ts`).
+ * a pooler therefore has no entry, and may never skip a dead replica (`core/commit-wait/in-sync.ts`). Nor can it prepare a
+ * query, and planning a check for migrations costs the primary more than running it.
  *
  * **Why a second address is dangerous.** Writes go through the pooler, while fences would come from the `directUrl`. If that
  * led to another server, a fence could lack an acknowledged write, and other processes would not see the entry.
@@ -28,11 +30,14 @@ import { describeError } from '../../../core/support/describe-error.js'
 import { keepAliveFor } from '../../../core/support/keep-alive.js'
 import { settleWithin } from '../../../core/support/settle-within.js'
 import { type Connection, processIdOf, sendAndWait } from '../driver/driver.js'
+import { breaksConnection } from '../driver/driver-errors.js'
 import type { OwnConnection } from '../driver/own-connection.js'
 import { isSameIncarnation } from '../server/answerer.js'
 import type { IdentifiedServer, InternalQuery } from '../server/internal-queries.js'
 import { identityOf } from '../server/position-query.js'
+import type { CatalogQuery } from '../statement/index.js'
 import type { Identify } from './identifier.js'
+import { queryKept } from './kept-plan.js'
 import type { OwnLease } from './lease.js'
 
 /** Work waits at most this long for a login, because a silent address must not delay requests. */
@@ -112,6 +117,23 @@ export class DirectConnection {
     }
   }
 
+  /**
+   * See `CatalogSource.direct`. Leaves the login to {@link polled}, so that a late check cannot reopen the connection of an idle
+   * process. A query that the server refuses keeps the connection open, because the entry would end with it.
+   */
+  async queryKept<R>(text: string, kept: CatalogQuery | string): Promise<readonly R[] | undefined> {
+    const { clock, node, connectTimeoutMs } = this.#context
+    if (node.role !== 'primary') return undefined
+
+    this.#wantedAt = clock.now()
+    this.#dropIfOutdated()
+    if (this.#lease === undefined) return undefined
+
+    const unlessBroken = (error: unknown) => (breaksConnection(error) ? Promise.reject(error) : undefined)
+    const query = ({ connection }: OwnLease) => queryKept<R>(connection, text, kept).catch(unlessBroken)
+    return this.run(query, connectTimeoutMs, async () => undefined)
+  }
+
   /** Call it after each successful poll. Checks each incarnation once, so that a replica's wrong URL shows before a failover. */
   polled({ incarnation, sentAt }: Observation): void {
     const { clock, node } = this.#context
@@ -121,8 +143,8 @@ export class DirectConnection {
 
     const failure = this.#failure
     if (failure !== undefined && sentAt > failure.at) this.#report(failure.reason)
-    const isDue =
-      failure === undefined ? !this.#isChecked || this.problem !== undefined : clock.now() - failure.at >= failure.retryMs
+    const isNeeded = !this.#isChecked || this.problem !== undefined || (this.#isWanted && node.role === 'primary')
+    const isDue = failure === undefined ? isNeeded : clock.now() - failure.at >= failure.retryMs
     if (isDue) this.#open()
   }
 
@@ -227,7 +249,8 @@ export class DirectConnection {
 
     warn(
       `the directUrl of ${node.id} cannot be used (${reason}). Tidemark uses the server's other address instead, so while ` +
-        `${node.id} is the primary, commit wait keeps waiting for a dead replica. Check that directUrl reaches this server without a pooler`,
+        `${node.id} is the primary, checks for migrations cost it more, and commit wait keeps waiting for a dead replica. ` +
+        'Check that directUrl reaches this server without a pooler',
     )
   }
 }

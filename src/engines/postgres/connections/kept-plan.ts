@@ -28,3 +28,10 @@ export async function withKeptPlan<R>(client: pg.ClientBase, { settings, select 
   prepared.set(client, select)
   return rows
 }
+
+/** As {@link withKeptPlan}. `kept` may also be a name for a text that never changes. */
+export async function queryKept<R>(client: pg.ClientBase, text: string, kept: CatalogQuery | string): Promise<readonly R[]> {
+  if (typeof kept !== 'string') return withKeptPlan(client, kept)
+
+  return (await client.query({ name: kept, text, types: OWN_TYPES })).rows
+}

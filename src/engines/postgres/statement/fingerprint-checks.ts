@@ -1,8 +1,10 @@
 /**
  * Chooses the connection for each check of the fingerprint, and backs off when checks fail.
  *
- * A check normally follows the monitor's poll, and must be quick there. One of many objects, or one that was not quick,
- * runs on the connection for look-ups. Every read that lacks certainty asks for a check. So without a pause after a
+ * A check normally follows the monitor's poll, or uses the `directUrl`, and must be quick there. One of many objects, or one that
+ * was not quick, runs on the connection for look-ups.
+ *
+ * Every read that lacks certainty asks for a check. So without a pause after a
  * failure, a slow catalog would keep a backend busy for ever.
  */
 import type { Node } from '../../../core/node/node.js'
@@ -11,10 +13,12 @@ import { describeError } from '../../../core/support/describe-error.js'
 import { stopwatch } from '../../../core/support/stopwatch.js'
 import { codeOf } from './error-code.js'
 import { CHECK_SETTINGS, type FingerprintRow, LONG_CHECK_MS, LONG_CHECK_SETTINGS, QUICK_CHECK_MS } from './fingerprint-query.js'
-import type { CatalogSource, Confirm, Knowledge } from './knowledge.js'
+import { type CatalogSource, type Confirm, type Knowledge, queryPastPooler } from './knowledge.js'
 
 /** A check of more objects would delay the monitor. */
 const MAX_QUICK_OBJECTS = 5_000
+/** A check of more objects would delay the position queries on the direct connection, which reads wait for. */
+const MAX_DIRECT_OBJECTS = 1_000
 /** The pauses after failed checks, as multiples of the time that the check has taken. The last one repeats. */
 const PAUSE_FACTORS = [0, 2, 4, 8, 20]
 const MAX_PAUSE_MS = 60_000
@@ -63,7 +67,9 @@ export class FingerprintChecks {
     if (!this.#isSlow && objects <= MAX_QUICK_OBJECTS) {
       try {
         // Parsing and planning it cost the server more than running it.
-        return await source.queryBehindMonitor(CHECK_SETTINGS + select, { settings: CHECK_SETTINGS, select })
+        const kept = { settings: CHECK_SETTINGS, select }
+        const text = CHECK_SETTINGS + select
+        return await (objects <= MAX_DIRECT_OBJECTS ? queryPastPooler(source, text, kept) : source.queryBehindMonitor(text, kept))
       } catch (error) {
         if (codeOf(error) !== QUERY_CANCELED) throw error
       }

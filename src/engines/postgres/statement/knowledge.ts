@@ -38,6 +38,11 @@ export interface CatalogSource {
    * it each time: a name for a text that never changes, or else the text's parts.
    */
   queryBehindMonitor<R>(text: string, kept?: CatalogQuery | string): Promise<readonly R[]>
+  /**
+   * The connection past a pooler, where a query can be kept. It reaches the node's present incarnation, so its answer counts like
+   * the monitor's. `queryKept` resolves to `undefined` if it has no answer.
+   */
+  readonly direct?: { queryKept<R>(text: string, kept: CatalogQuery | string): Promise<readonly R[] | undefined> } | undefined
   /** Runs quick queries on the monitor's connection. Rejects if there is none, or if it leads through a pooler. */
   onMonitor?<T>(work: (session: MonitorSession) => Promise<T>): Promise<T>
   /** Runs `work` on a connection of its own. `keepAlive`: whether that keeps the process alive. */
@@ -48,6 +53,16 @@ export interface CatalogSource {
   ): Promise<T>
   /** Makes the server's connections lose their state before their next use. */
   resetConnections(): void
+}
+
+/** Runs a quick query on the source's direct connection, or else behind the monitor's query. */
+export async function queryPastPooler<R>(
+  source: CatalogSource,
+  text: string,
+  kept: CatalogQuery | string,
+): Promise<readonly R[]> {
+  const rows = source.direct && (await source.direct.queryKept<R>(text, kept))
+  return rows ?? source.queryBehindMonitor<R>(text, kept)
 }
 
 /** A catalog, and the fingerprint of its names. */
@@ -100,7 +115,7 @@ export class Knowledge {
     const select = fingerprintSelect(catalog.names)
     const [{ snapshot } = {}] = isAfterDdl
       ? []
-      : await source.queryBehindMonitor<{ snapshot?: string }>(SNAPSHOT_QUERY, 'tidemark_snapshot')
+      : await queryPastPooler<{ snapshot?: string }>(source, SNAPSHOT_QUERY, 'tidemark_snapshot')
     const at = snapshot && `${source.node.incarnation} ${snapshot} ${size}`
     if (at !== undefined && at === this.#matchedAt) return true
 
