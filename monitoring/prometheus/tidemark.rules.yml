@@ -3,6 +3,11 @@
 # The limits: no canary misses its own write; at most 5 % of the reads fall back; 99 % of the reads wait at most 20 ms;
 # replicas are at most 1 s behind. Change the numbers here if you need other limits.
 # docs/operation/runbook.md explains each alert, and says what to do.
+#
+# The rules also fit `openTelemetry(db)`, which differs in two ways:
+# - The SDK's Prometheus exporter adds no unit to a name, whereas a collector does. So `_seconds` is optional.
+# - The SDK keeps exporting a series that has ended, as after a change of role or in an idle process. The node's age is above 0
+#   then, so the rules leave out such series.
 groups:
   - name: tidemark-recording
     interval: 30s
@@ -19,21 +24,24 @@ groups:
       - record: tidemark:read_fallbacks:share_rate6h
         expr: sum by (db) (rate({__name__=~"tidemark_read_fallbacks_total|tidemark_reads_refused_total"}[6h])) / sum by (db) (rate({__name__=~"tidemark_reads_total|tidemark_reads_refused_total"}[6h]))
       - record: tidemark:read_slow:share_rate5m
-        expr: 1 - sum by (db) (rate(tidemark_read_added_latency_seconds_bucket{le="0.02"}[5m])) / sum by (db) (rate(tidemark_read_added_latency_seconds_count[5m]))
+        expr: 1 - sum by (db) (rate({__name__=~"tidemark_read_added_latency(_seconds)?_bucket",le="0.02"}[5m])) / sum by (db) (rate({__name__=~"tidemark_read_added_latency(_seconds)?_count"}[5m]))
       - record: tidemark:read_slow:share_rate30m
-        expr: 1 - sum by (db) (rate(tidemark_read_added_latency_seconds_bucket{le="0.02"}[30m])) / sum by (db) (rate(tidemark_read_added_latency_seconds_count[30m]))
+        expr: 1 - sum by (db) (rate({__name__=~"tidemark_read_added_latency(_seconds)?_bucket",le="0.02"}[30m])) / sum by (db) (rate({__name__=~"tidemark_read_added_latency(_seconds)?_count"}[30m]))
       - record: tidemark:read_slow:share_rate1h
-        expr: 1 - sum by (db) (rate(tidemark_read_added_latency_seconds_bucket{le="0.02"}[1h])) / sum by (db) (rate(tidemark_read_added_latency_seconds_count[1h]))
+        expr: 1 - sum by (db) (rate({__name__=~"tidemark_read_added_latency(_seconds)?_bucket",le="0.02"}[1h])) / sum by (db) (rate({__name__=~"tidemark_read_added_latency(_seconds)?_count"}[1h]))
       - record: tidemark:read_slow:share_rate6h
-        expr: 1 - sum by (db) (rate(tidemark_read_added_latency_seconds_bucket{le="0.02"}[6h])) / sum by (db) (rate(tidemark_read_added_latency_seconds_count[6h]))
+        expr: 1 - sum by (db) (rate({__name__=~"tidemark_read_added_latency(_seconds)?_bucket",le="0.02"}[6h])) / sum by (db) (rate({__name__=~"tidemark_read_added_latency(_seconds)?_count"}[6h]))
       - record: tidemark:node_staleness:max_by_region
         # An unusable node has its own alert, TidemarkNodeUnusable. Unknown staleness counts as infinite: the node follows another
         # history, or is further behind than the process remembers.
         expr: |
           max by (db, region) (
-            (tidemark_node_staleness_seconds and tidemark_node_usable == 1)
-            or
-            (tidemark_node_usable{role="replica"} == 1 unless tidemark_node_staleness_seconds) * Inf
+            (
+              ({__name__=~"tidemark_node_staleness(_seconds)?"} and tidemark_node_usable == 1)
+              or
+              (tidemark_node_usable{role="replica"} == 1 unless {__name__=~"tidemark_node_staleness(_seconds)?"}) * Inf
+            )
+            unless {__name__=~"tidemark_node_age(_seconds)?"} > 0
           )
       - record: tidemark:possibly_lost:increase10m
         # A new series counts too: a process that starts after a failover learns of lost writes from its first requests.
@@ -44,6 +52,10 @@ groups:
 
   - name: tidemark-alerts
     rules:
+      # In this group, so that the alerts get it without delay.
+      - record: tidemark:node_usable:current
+        expr: tidemark_node_usable unless {__name__=~"tidemark_node_age(_seconds)?"} > 0
+
       # The budget is one in a million, so a single violation fires the alert. There is no rate and no `for`.
       - alert: TidemarkViolation
         # A new series that begins above 0 also counts as an increase: the process has just started, or the replica has just joined.
@@ -109,7 +121,7 @@ groups:
 
       # The lag between regions needs the canary. It also grows while the other region is unreachable.
       - alert: TidemarkRegionLag
-        expr: tidemark:node_staleness:max_by_region > 1 or max by (db, region, from) (tidemark_region_lag_seconds) > 1
+        expr: tidemark:node_staleness:max_by_region > 1 or max by (db, region, from) ({__name__=~"tidemark_region_lag(_seconds)?"}) > 1
         for: 2m
         keep_firing_for: 2m
         labels: { severity: page }
@@ -145,7 +157,7 @@ groups:
           runbook: docs/operation/runbook.md#tidemarkreplicapromoted
 
       - alert: TidemarkNodeUnusable
-        expr: max by (db, node) (tidemark_node_usable) == 0
+        expr: max by (db, node) (tidemark:node_usable:current) == 0
         for: 2m
         labels: { severity: ticket }
         annotations:
@@ -157,7 +169,7 @@ groups:
       - alert: TidemarkReplicaOutOfSync
         expr: |
           avg_over_time(
-            (max by (db, node) (tidemark_node_out_of_sync) * max by (db, node) (tidemark_node_usable))[5m:30s]
+            (max by (db, node) (tidemark_node_out_of_sync) * max by (db, node) (tidemark_node_usable unless {__name__=~"tidemark_node_age(_seconds)?"} > 0))[5m:30s]
           ) > 0.5
         for: 5m
         labels: { severity: ticket }
@@ -166,7 +178,7 @@ groups:
           runbook: docs/operation/runbook.md#tidemarkreplicaoutofsync
 
       - alert: TidemarkNoPrimary
-        expr: sum by (db) (tidemark_node_usable{role="primary"}) == 0 or (count by (db) (tidemark_node_usable) unless count by (db) (tidemark_node_usable{role="primary"}))
+        expr: count by (db) (tidemark:node_usable:current) unless count by (db) (tidemark:node_usable:current{role="primary"} == 1)
         for: 30s
         labels: { severity: page }
         annotations:
@@ -178,7 +190,7 @@ groups:
       # The severity is `ticket`, because no server is known to have a problem. A single moment without a watching process is enough to
       # fire, since it resets the `for` of the other alerts.
       - alert: TidemarkNobodyWatches
-        expr: max_over_time(min by (db) (tidemark_node_age_seconds)[5m:30s]) > 0
+        expr: max_over_time(min by (db) ({__name__=~"tidemark_node_age(_seconds)?"})[5m:30s]) > 0
         for: 15m
         labels: { severity: ticket }
         annotations:

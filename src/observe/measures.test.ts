@@ -16,8 +16,16 @@ test('a metric has the same name in Prometheus, whether it came directly or thro
   expect(ALL.map(translated)).toEqual(ALL.map(({ name, unit, kind }) => prometheusName(name, unit, kind)))
 })
 
-test.each(['prometheus/tidemark.rules.yml', 'grafana/tidemark.json'])('monitoring/%s uses only these names', file => {
-  const text = readFileSync(new URL(`../../monitoring/${file}`, import.meta.url), 'utf8')
+const FILES = ['prometheus/tidemark.rules.yml', 'grafana/tidemark.json']
+const read = (file: string) => readFileSync(new URL(`../../monitoring/${file}`, import.meta.url), 'utf8')
+
+test.each(FILES)("monitoring/%s needs no unit in a name, because the SDK's Prometheus exporter adds none", file => {
+  const queries = read(file).replaceAll(/^\s*#.*$/gm, '')
+  expect(queries.match(/\btidemark_(?!proxy_)\w+_(seconds|bytes)/g)).toBeNull()
+})
+
+test.each(FILES)('monitoring/%s uses only these names', file => {
+  const text = read(file).replaceAll(/\((_seconds|_bytes)\)\?/g, '$1')
   // The proxy's own metrics never go through OpenTelemetry.
   const used = text.match(/\btidemark_(?!proxy_)\w+/g)!.map(name => name.replace(/_(bucket|count|sum)$/, ''))
   expect(used).toContain('tidemark_node_usable')

@@ -3,9 +3,12 @@ import type { Observed } from '../core/database/observed.js'
 import { type Events, listen } from '../core/events/events.js'
 import { BUCKETS_MS } from '../core/events/histogram.js'
 import { checkDatabase } from '../core/support/check-database.js'
+import { systemClock } from '../core/support/clock.js'
 import { FLAG, having } from '../core/support/kinds.js'
 import { checkOptions } from '../core/support/options.js'
 import { oldPeerError, requirePeer } from '../core/support/require-peer.js'
+import { queueMicrotask } from '../core/support/timers.js'
+import { EndedSeries } from './ended-series.js'
 import { Exported } from './exported.js'
 import { ADDED_LATENCY, MEASURES, snapshotOf } from './measures.js'
 import type { Exporter } from './prometheus.js'
@@ -25,6 +28,10 @@ const exported = new Exported<Meter>('meter')
  *
  * Each metric has the attribute `db.system.name`, from the semantic conventions. The database's `name` is in `tidemark.db`,
  * and in `db`, which the alert rules and the Grafana dashboard use to distinguish databases.
+ *
+ * The SDK keeps exporting a gauge's series after it has ended, as when a server changes its role or the process is idle. Such a
+ * series is set to 0 where that reports no failure. In your own queries, ignore a node's series while `tidemark.node.age` is
+ * above 0 for the same attributes, as the alert rules do.
  *
  * Several databases may share a meter if their names differ; otherwise this rejects with `ConfigurationError`. Needs the optional
  * peer `@opentelemetry/api`; rejects with `MissingPeerError` without it. Without an SDK the API does nothing, at almost no cost.
@@ -73,17 +80,26 @@ function observeMeasures(db: Observed, meter: Meter, common: Attributes): () => 
   const instruments = MEASURES.map(measure => {
     const create = measure.kind === 'counter' ? 'createObservableCounter' : 'createObservableGauge'
     const { unit, help: description } = measure
-    return { measure, observable: meter[create](measure.name, { unit, description }) as Observable }
+    const series = measure.kind === 'gauge' ? new EndedSeries(measure) : undefined
+    return { measure, series, observable: meter[create](measure.name, { unit, description }) as Observable }
   })
-  const callback: BatchObservableCallback = result => {
-    const snapshot = snapshotOf(db)
-    for (const { measure, observable } of instruments) {
-      for (const [value, labels] of measure.samples(snapshot)) result.observe(observable, value, { ...common, ...labels })
-    }
-  }
   const observables = instruments.map(({ observable }) => observable)
+  let isClosed = false
+
+  const callback: BatchObservableCallback = result => {
+    const snapshot = isClosed ? undefined : snapshotOf(db)
+    const now = systemClock.now()
+    for (const { measure, series, observable } of instruments) {
+      const samples = series?.samples(snapshot, now) ?? (snapshot === undefined ? [] : measure.samples(snapshot))
+      for (const [value, labels] of samples) result.observe(observable, value, { ...common, ...labels })
+    }
+    // One collection after `close()` ends all series. The SDK is iterating over its callbacks, so the removal waits.
+    if (isClosed) queueMicrotask(() => meter.removeBatchObservableCallback(callback, observables))
+  }
   meter.addBatchObservableCallback(callback, observables)
-  return () => meter.removeBatchObservableCallback(callback, observables)
+  return () => {
+    isClosed = true
+  }
 }
 
 function spanAttributes(outcome: Events['tidemark:read']): Attributes {

@@ -1,5 +1,5 @@
 /** Compares the files for Prometheus and Grafana with the exported metrics. Runs Prometheus' own tool if it is installed. */
-import { execFile, execFileSync } from 'node:child_process'
+import { execFile } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
@@ -7,6 +7,7 @@ import { expect, test } from 'vitest'
 import { PROXY_METRICS } from '../../src/cli/proxy/proxy-metrics.js'
 import { ADDED_LATENCY, MEASURES } from '../../src/observe/measures.js'
 import { prometheusName } from '../../src/observe/prometheus.js'
+import { promtoolMissing } from '../support/promtool.js'
 
 const ROOT = join(import.meta.dirname, '..', '..')
 const RULES = 'monitoring/prometheus/tidemark.rules.yml'
@@ -21,18 +22,12 @@ for (const suffix of ['bucket', 'count', 'sum']) {
   exported.set(`${prometheusName(ADDED_LATENCY.name, ADDED_LATENCY.unit, 'histogram')}_${suffix}`, ['db', 'le'])
 }
 
-const promtoolMissing = (() => {
-  try {
-    execFileSync('promtool', ['--version'], { stdio: 'ignore' })
-    return undefined
-  } catch {
-    return 'skipped: promtool is not installed; npm run setup:servers installs it on Debian'
-  }
-})()
-
 test.each([RULES, GRAFANA])('%s uses only exported metrics, and their labels', path => {
   // Annotations and titles are for people.
-  const text = read(path).replace(/^\s*(?:summary|runbook|#).*$/gm, '')
+  const text = read(path)
+    .replace(/^\s*(?:summary|runbook|#).*$/gm, '')
+    // A selector whose unit is optional stands for the name with that unit.
+    .replace(/\{__name__=~\\?"(\w+)\((\w+)\)\?(\w*)\\?",?/g, '$1$2$3{')
   const referenced = [...text.matchAll(/\b(tidemark_\w+)(?:\{([^}]*)\})?/g)]
   expect(referenced.length).toBeGreaterThan(15)
   for (const [, name, selector = ''] of referenced) {
