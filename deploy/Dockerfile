@@ -3,6 +3,8 @@
 FROM node:22-slim
 WORKDIR /opt/tidemark
 COPY tidemark-*.tgz ./
+# Git ignores tarballs, so an older release may still be in the folder, and npm would install either one.
+RUN set -- tidemark-*.tgz; [ $# -eq 1 ] || { echo "Expected one tarball of Tidemark, but found: $*. Delete the older ones." >&2; exit 1; }
 RUN npm install --global --prefix . --ignore-scripts --no-audit --no-fund ./tidemark-*.tgz && rm tidemark-*.tgz
 ENV PATH=/opt/tidemark/bin:$PATH
 ENV TIDEMARK_PROXY_GUARANTEE=commit-wait
