@@ -8,7 +8,7 @@ import { ADVICE, examined } from '../../src/engines/postgres/admin/server-proble
 import type { NodeStatus } from '../../src/engines/postgres/index.js'
 import { type Finding, findingsOf as findingsOfCluster } from '../../src/engines/sql/admin/findings.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { pgBouncerMissing } from '../support/pgbouncer.js'
+import { pgBouncerMissing, startPgBouncer } from '../support/pgbouncer.js'
 import { tlsMissing, tlsOnly } from '../support/tls-only.js'
 import { CompiledCli, type Finished } from './compiled-cli.js'
 
@@ -311,6 +311,21 @@ describe('tidemark status', () => {
 
     const asAdvised = await statusWith('sslmode=no-verify')
     expect(asAdvised.code).toBe(0)
+  })
+
+  test.skipIf(pgBouncerMissing)('does not call a dead server behind PgBouncer reachable', async context => {
+    await using dying = await startCluster({ replicas: 0 })
+    const pooler = await startPgBouncer(dying.url('primary'), { settings: { server_login_retry: 3_600 } })
+    const application = new pg.Pool({ connectionString: pooler.url, query_timeout: 1_000 }).on('error', () => {})
+    context.onTestFinished(() => application.end().then(() => pooler.close()))
+    const answer = () => application.query('SELECT 1').then(() => 'served', String)
+    await expect.poll(answer).toBe('served')
+    await dying.kill('primary')
+    await expect.poll(answer).toContain('server login has been failing')
+
+    const { stdout } = await cli.run(['status', pooler.url])
+    expect(stdout).toContain('is unreachable behind its pooler')
+    expect(stdout).not.toMatch(/is reachable|with this URL/)
   })
 
   test('nodes of two systems are not used together', async () => {
