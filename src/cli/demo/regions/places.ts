@@ -28,4 +28,4 @@ export const ROUND_TRIPS: readonly { readonly ends: readonly [Region, Region]; r
 ]
 
 /** Without it, a busy machine can take longer for a request than for replication, and no policy would miss a write. */
-export const REPLICA_LAG_MS = 200
+export const REPLICA_LAG_MS = 500
