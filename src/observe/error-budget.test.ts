@@ -216,7 +216,7 @@ test('one that cannot be is not left listening', () => {
 })
 
 test.each([
-  [true, 'replication from region eu is 12000 ms behind'],
+  [true, 'replication from region eu was 12000 ms behind'],
   [false, 'region eu is unreachable, so its writes may not be arriving'],
 ])('lag from another region fires until it ends, also in an idle process (reachable: %s)', async (reachable, message) => {
   const [clock, db] = [new VirtualClock(), new Database()]

@@ -255,13 +255,13 @@ export class ErrorBudget {
 function regionAlert(db: string, region: string, raised: boolean, lagMs: number): Alert {
   const where = region === '' ? 'replicas without a region' : `replicas of ${region}`
   const far = Number.isFinite(lagMs) ? `${Math.round(lagMs)} ms behind at most` : 'behind by an unknown amount'
-  const message = raised ? `${where} are ${far}` : `${where} have caught up`
+  const message = raised ? `${where} were ${far}` : `${where} have caught up`
   return { db, name: `regionLag ${region}`, state: raised ? 'firing' : 'resolved', severity: 'page', message }
 }
 
 function remoteRegionAlert(db: string, { from, lagMs, reachable }: RegionLag, raised: boolean): Alert {
   const problem = reachable
-    ? `replication from region ${from} is ${Math.round(lagMs)} ms behind`
+    ? `replication from region ${from} was ${Math.round(lagMs)} ms behind`
     : `region ${from} is unreachable, so its writes may not be arriving`
   const message = raised ? problem : `replication from region ${from} has caught up`
   return { db, name: `regionLag from ${from}`, state: raised ? 'firing' : 'resolved', severity: 'page', message }
@@ -269,7 +269,7 @@ function remoteRegionAlert(db: string, { from, lagMs, reachable }: RegionLag, ra
 
 function describeBurn(name: AlertName, { longBurn, shortBurn, longMs, shortMs, threshold }: Burn): string {
   const over = `${longBurn.toFixed(1)}× over ${duration(longMs)}, ${shortBurn.toFixed(1)}× over ${duration(shortMs)}`
-  return `${name}: the error budget burns ${over} (fires from ${threshold}× on, ends well under it)`
+  return `${name}: the error budget burns ${over} (the alert's threshold is ${threshold}×)`
 }
 
 function duration(ms: number): string {

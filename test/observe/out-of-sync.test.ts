@@ -53,6 +53,17 @@ test('the metrics say why each replica is out of sync, and count a write that sk
   expect(aboveZero('node.out_of_sync')).toEqual([])
 })
 
+test('with commit wait, the log says that lag moves reads, and not that they are stale', async () => {
+  const { cluster, lines, work } = await stage(true)
+  await work(1)
+  for (const replica of ['b', 'c']) cluster.pauseReplay(replica)
+  await work(50)
+
+  expect(lines).toContainEqual(expect.stringMatching(/b has been more than 1 s behind for 30 s: other servers take the reads/))
+  expect(lines).toContainEqual(expect.stringMatching(/every replica .*: the primary serves nearly every read/))
+  expect(lines.join('\n')).not.toContain('stale')
+})
+
 test('while replicas are switched off, none is out of sync or skipped, and no read falls back', async () => {
   const { cluster, lines, work, aboveZero } = await stage(false)
   await work(40)

@@ -110,7 +110,7 @@ function replicaLogger(inSync: InSync, cluster: Cluster, clock: Clock, log: Log)
     const hasJustReturned = out?.reason === 'unusable' && node.usable
     if (isSkippedBriefly || hasJustReturned || node === cluster.primary) return
 
-    const warning = replicaWarning(node, out, inSync)
+    const warning = replicaWarning(node, out, inSync, cluster)
     const incident = incidents.get(node)
     const hasProblem = warning !== undefined || inSync.choice.health.wasLastCommitLate(node)
     if (incident?.alarm.update(Number(hasProblem), now)) {
@@ -172,7 +172,7 @@ const ADVICE: Readonly<Record<OutOfSync['reason'], string>> = {
   'not-waited-for': 'It serves few reads until every process lists it and waits for it',
 }
 
-function replicaWarning(node: Node, out: OutOfSync | undefined, inSync: InSync): string | undefined {
+function replicaWarning(node: Node, out: OutOfSync | undefined, inSync: InSync, cluster: Cluster): string | undefined {
   const { boundMs, choice, others } = inSync
   const fullWait = `commit wait holds each write for the whole ${boundMs} ms`
 
@@ -181,15 +181,18 @@ function replicaWarning(node: Node, out: OutOfSync | undefined, inSync: InSync):
     return awaitsBalanced ? `${fullWait}, because ${node.id} leads to several servers. List each server separately` : undefined
   }
 
-  const why = out.reason === 'not-waited-for' ? undefined : whyStillAwaited(node, inSync)
+  const why = out.reason === 'not-waited-for' ? undefined : whyStillAwaited(node, inSync, cluster)
   const consequence = why === undefined ? ADVICE[out.reason] : `However, ${fullWait}, because ${why}`
   return `${node.id} is out of sync, because ${out.because}. ${consequence}`
 }
 
 /** Why writes cannot skip a replica that is out of sync, and the remedy. `undefined`: they can. */
-function whyStillAwaited(node: Node, inSync: InSync): string | undefined {
+function whyStillAwaited(node: Node, inSync: InSync, cluster: Cluster): string | undefined {
   if (entryProblem(inSync) !== undefined) {
-    return 'this process cannot publish its commit wait entry. Fix the replica, or stop it and remove it'
+    const why = 'this process cannot publish its commit wait entry'
+    // Without a working primary, this node may have been promoted since its last answer, and be the only live server.
+    const mayBePrimary = node.role === 'primary' || !cluster.writable
+    return mayBePrimary ? why : `${why}. Fix the replica, or stop it and remove it`
   }
   if (inSync.others.some(({ oldServers }) => oldServers !== undefined))
     return 'another process runs Tidemark 0.2.0. Upgrade that process'

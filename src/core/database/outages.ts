@@ -18,6 +18,7 @@ import { isUnfit, type KnownServer } from '../node/known-servers.js'
 import type { Node } from '../node/node.js'
 import { isTooOld } from '../routing/pick-replica.js'
 import { FAR_BEHIND_MS, HYSTERESIS_DEFAULTS, Hysteresis } from '../support/hysteresis.js'
+import type { Guarantee } from '../token/history.js'
 import { refusalOf } from './primaries.js'
 import { effectOfNoPrimary } from './start-checks.js'
 
@@ -27,6 +28,29 @@ const STUCK_HOLD_MS = 3_000
 interface NodeOutages {
   readonly unusable: Hysteresis
   readonly behind: Hysteresis
+}
+
+/** What lag does to reads, in the words of each log line. */
+interface LagEffects {
+  readonly oneBehind: string
+  readonly allBehind: string
+  readonly allStuck: string
+  readonly over: string
+}
+
+const WITH_TOKENS: LagEffects = {
+  oneBehind: 'users with newer writes read from other servers, and its remaining readers see stale data',
+  allBehind: 'sessions that have written nothing see stale data. With commit wait or latest, the primary serves instead',
+  allStuck: 'the primary serves their reads while it has spare capacity, and the other reads see stale data',
+  over: 'readers see new data again',
+}
+
+/** With commit wait and `latest`, lag costs offload rather than freshness. */
+const WITHOUT_TOKENS: LagEffects = {
+  oneBehind: 'other servers take the reads that need newer writes',
+  allBehind: 'the primary serves nearly every read',
+  allStuck: 'the primary serves nearly every read',
+  over: 'replicas can serve reads again',
 }
 
 export class Outages {
@@ -41,6 +65,7 @@ export class Outages {
   readonly #unfit = new WeakMap<KnownServer, Hysteresis>()
   readonly #effectOfNoPrimary: string
   readonly #usesReplicas: () => boolean
+  readonly #lagEffects: LagEffects
 
   /** Problems that exist now count as logged. */
   constructor(
@@ -49,7 +74,9 @@ export class Outages {
     isRemoteRegion: boolean,
     usesReplicas: () => boolean,
     fallsBack: boolean,
+    guarantee: Guarantee | undefined,
   ) {
+    this.#lagEffects = guarantee === 'commit-wait' || guarantee === 'latest' ? WITHOUT_TOKENS : WITH_TOKENS
     this.#fallsBack = fallsBack
     this.#usesReplicas = usesReplicas
     this.#effectOfNoPrimary = effectOfNoPrimary(isRemoteRegion)
@@ -120,14 +147,14 @@ export class Outages {
     if (!this.#stuck.raised && this.#stuck.update(Number(areStuck), now)) {
       this.#old.set(true)
       this.#log.warn(
-        `every replica is stuck, more than ${stuckMs / 1_000} s behind: the primary serves their reads while it has spare capacity, and the other reads see stale data. Run tidemark status.`,
+        `every replica is stuck, more than ${stuckMs / 1_000} s behind: ${this.#lagEffects.allStuck}. Run tidemark status.`,
       )
     } else if (this.#old.update(Number(areStuck || replicas.every(node => isTooOld(node, maxLagMs, this.#cluster))), now)) {
       this.#stuck.set(false)
-      if (!this.#old.raised) this.#log.info('readers see new data again')
+      if (!this.#old.raised) this.#log.info(this.#lagEffects.over)
       else
         this.#log.warn(
-          `every replica has been more than ${maxLagMs / 1_000} s behind for ${HELD}: sessions that have written nothing see stale data. With commit wait or latest, the primary serves instead.`,
+          `every replica has been more than ${maxLagMs / 1_000} s behind for ${HELD}: ${this.#lagEffects.allBehind}.`,
         )
     }
   }
@@ -175,9 +202,7 @@ export class Outages {
       node.lineage !== lineage
         ? `has not been seen to follow the primary ${primary?.id}`
         : `has been more than ${FAR_BEHIND_MS / 1_000} s behind`
-    const effect = this.#usesReplicas()
-      ? 'users with newer writes read from other servers, and its remaining readers see stale data'
-      : 'no read is affected while replicas are switched off'
+    const effect = this.#usesReplicas() ? this.#lagEffects.oneBehind : 'no read is affected while replicas are switched off'
     this.#log.warn(
       `${node.id} ${how} for ${HELD}: ${effect}. ` +
         'Look for paused replay, a long query on it, or a broken connection to its primary.',

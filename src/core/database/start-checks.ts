@@ -8,6 +8,8 @@ import { ConfigurationError } from '../support/errors.js'
 const TRIES_AT_START = 5
 const NO_CONNECTION_ADVICE = 'Check the host, port, user, password and database in each URL, and that the servers are running.'
 const SKIPPED_ADVICE = 'Check its URL, and that the server is running. Tidemark keeps retrying.'
+const ONE_SERVER_ADVICE =
+  "Only one server is configured: check that the environment variable for each replica's URL is set, and that it does not repeat the primary's."
 
 /**
  * Calls `poll` again while no server answers within `timeoutMs`. A server that wakes from sleep misses the first
@@ -68,7 +70,15 @@ export function logProblems(cluster: Cluster, warn: (message: string) => void, {
     if (dispute === undefined || !describeProblem(node).includes(dispute)) warn(skippedNodeWarning(node))
   }
   if (nodes.length > unusable.length && !nodes.some(node => node.role === 'replica')) {
-    warn('no replica can be used: every read goes to the primary')
+    const problem = 'no replica can be used: every read goes to the primary'
+    warn(nodes.length === 1 ? withAdvice(problem, ONE_SERVER_ADVICE) : problem)
   }
-  if (primary === undefined && dispute === undefined) warn(`no primary is known: ${effectOfNoPrimary(isRemoteRegion)}`)
+  if (primary === undefined && dispute === undefined) warn(noPrimaryWarning(nodes, isRemoteRegion))
+}
+
+function noPrimaryWarning(nodes: readonly Node[], isRemoteRegion: boolean): string {
+  const problem = `no primary is known: ${effectOfNoPrimary(isRemoteRegion)}`
+  const declared = nodes.find(node => node.declaredPrimary && node.role === 'replica')
+  if (declared === undefined) return problem
+  return withAdvice(problem, `${declared.id} is configured as the primary, but that server is a replica. Check its URL.`)
 }

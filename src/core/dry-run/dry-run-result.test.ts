@@ -46,8 +46,10 @@ test('gives no advice about rare reasons, and claims 100% only for every read', 
   expect(resultOf({ behind: 100 }).headline).toContain(' 0% ')
 })
 
-test('says that the remedy for POSTs needs tokens, and offers commit wait', () => {
-  expect(resultOf({ 'may-write': 100 }).details[0]).toMatch(/If every client returns its token.*commit wait/)
+test('names the clients that the remedy for POSTs puts at risk, and offers commit wait', () => {
+  expect(resultOf({ 'may-write': 100 }).details[0]).toMatch(
+    /without a token .* anonymous or send their login in the body.*commit wait/,
+  )
 })
 
 test("does not offer the library's options to users of the proxy", () => {

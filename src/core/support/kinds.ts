@@ -76,7 +76,13 @@ export const HEADER: Kind = {
   fits: value => typeof value === 'string' && /^[\w-]+$/.test(value),
 }
 
-export const GUARANTEE = oneOf('read-your-writes', 'monotonic-reads', 'latest', 'commit-wait')
+export const GUARANTEE: Kind = {
+  ...oneOf('read-your-writes', 'monotonic-reads', 'latest', 'commit-wait'),
+  found: value =>
+    value === 'sessions' || value === 'session'
+      ? `${describeValue(value)}. For sessions, use 'read-your-writes'`
+      : describeValue(value),
+}
 
 export const SCOPE: Kind = {
   expected: 'the name of a scope, or a list of names',

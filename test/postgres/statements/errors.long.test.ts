@@ -336,6 +336,19 @@ describe('a wrong configuration gives an error with the problem and the fix', ()
     )
   })
 
+  test.each([
+    ['an unset variable', () => undefined],
+    ["the primary's URL", () => cluster.url('primary')],
+  ])('%s in place of the replicas: the warning names the cause', async (_, replicas) => {
+    const warnings = await warned({ nodes: undefined, primary: cluster.url('primary'), replicas: replicas() })
+    expect(warnings).toMatch(/no replica can be used.*environment variable .* is set, and that it does not repeat the primary's/)
+  })
+
+  test("a replica's URL as the primary: the warning says so", async () => {
+    const warnings = await warned({ nodes: undefined, primary: cluster.url('replica-1') })
+    expect(warnings).toMatch(/no primary is known.* is configured as the primary, but that server is a replica/)
+  })
+
   test('no primary: warned, reads are served, writes fail with a typed error', async () => {
     const nodes = [{ name: 'replica-1', url: cluster.url('replica-1') }]
     const warnings = await warned({ nodes }, async opened => {

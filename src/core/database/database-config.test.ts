@@ -1,0 +1,14 @@
+import { expect, test } from 'vitest'
+import { checkOptions } from '../support/options.js'
+import { DATABASE_OPTIONS, type DatabaseConfig } from './database-config.js'
+
+const checking = (config: object) => () => checkOptions('tidemark()', config as DatabaseConfig, DATABASE_OPTIONS)
+
+test("the manual's word for the default mode leads to its guarantee", () => {
+  expect(checking({ guarantee: 'sessions' })).toThrow(`not "sessions". For sessions, use 'read-your-writes'`)
+})
+
+test('a deprecated preset is accepted, but not offered', () => {
+  expect(checking({ preset: 'two-level' })).not.toThrow()
+  expect(checking({ preset: 'quick' })).toThrow(`'fence-on-write' or 'fastest', not "quick"`)
+})
