@@ -4,18 +4,22 @@
  */
 
 import type { Cluster } from '../cluster/cluster.js'
+import { withFloor } from '../execution/floors.js'
+import { needsPrimaryForFloor, withPrimaryLast } from '../read/read-request.js'
 import { type Explanation, explainRead } from '../routing/explain.js'
 import { fenceOf } from '../routing/fence.js'
 import type { Ladder } from '../routing/ladder.js'
 import type { Router } from '../routing/router.js'
+import { CausalHistory } from '../session/causal-history.js'
+import { ClientTokens } from '../session/client-tokens.js'
+import type { SessionContext } from '../session/session.js'
 import { SESSION_OPTIONS } from '../session/session-options.js'
 import { userOf } from '../session/user-id.js'
 import { LADDER } from '../support/kinds.js'
 import { checkOptions, type Kinds } from '../support/options.js'
-import type { TokenCodec } from '../token/codec.js'
 import { isUnsignedMarker, withoutStamp } from '../token/cookie-value.js'
-import { EMPTY_HISTORY, type Guarantee, type History, isTokenless, UNCERTAIN_HISTORY } from '../token/history.js'
-import { TokenRejectedError } from '../token/layout.js'
+import { type Guarantee, isTokenless } from '../token/history.js'
+import type { TokenRejection } from '../token/layout.js'
 
 export interface ExplainOptions {
   /** The ID of the user that the token is bound to. */
@@ -29,40 +33,64 @@ const OPTIONS: Kinds<ExplainOptions> = { user: SESSION_OPTIONS.user, ladder: LAD
 export interface ExplainContext {
   readonly cluster: Cluster
   readonly router: Router
-  readonly codec: TokenCodec
+  readonly sessions: SessionContext
   readonly ladder: Ladder
-  readonly guarantee: Guarantee | undefined
-  readonly hasStore: boolean
   /** How old the known state of the servers is, in milliseconds. 0 unless the process is idle. */
   readonly ageMs: number
 }
 
-export function explainNextRead(token: string | undefined, options: ExplainOptions, context: ExplainContext): Explanation {
-  checkOptions('explain()', options, OPTIONS)
-  const { cluster, router, codec, guarantee = 'read-your-writes', hasStore, ageMs } = context
-  const { ladder = context.ladder } = options
-  const user = userOf(options.user)
-  let history = user === undefined ? EMPTY_HISTORY : UNCERTAIN_HISTORY
-  let rejected = ''
-  try {
-    if (token !== undefined) history = historyOf(token, user, codec)
-  } catch (error) {
-    if (!(error instanceof TokenRejectedError)) throw error
-    rejected = `The token is rejected (${error.reason}) and treated as missing. `
-  }
-  const explained = explainRead(router, ladder, fenceOf(history, guarantee, cluster))
-  const unchecked = user === undefined || !hasStore ? '' : " The user's entry in the token store was not checked."
-  const seconds = Math.round(ageMs / 1_000)
-  const idle =
-    ageMs === 0 ? '' : ` This process is idle: the read would query the servers first. They last responded ${seconds} s ago.`
-  const latest = isTokenless(guarantee)
-    ? ` The guarantee is ${guarantee}: the read also needs the primary's position, which was not queried here.`
-    : ''
-  return { ...explained, needs: rejected + explained.needs + latest + unchecked + idle }
+/** What a session would know after it has accepted a token. */
+interface Reader {
+  readonly causal: CausalHistory
+  readonly guarantee: Guarantee
+  readonly isStored: boolean
+  readonly rejection: TokenRejection | undefined
 }
 
-/** `token` may also be the value of any of Tidemark's cookies. The codec refuses a value that is not a string. */
-function historyOf(token: string, user: string | undefined, codec: TokenCodec): History {
-  if (isUnsignedMarker(token)) return UNCERTAIN_HISTORY
-  return codec.decode(typeof token === 'string' ? withoutStamp(token) : token, { boundTo: user })
+export function explainNextRead(token: string | undefined, options: ExplainOptions, context: ExplainContext): Explanation {
+  checkOptions('explain()', options, OPTIONS)
+  const { cluster, router, sessions, ageMs } = context
+  const { ladder = context.ladder } = options
+
+  const reader = readerOf(token, userOf(options.user), sessions)
+  const fence = withFloor(fenceOf(reader.causal.here, reader.guarantee, cluster), reader, cluster, undefined)
+  const explained = explainRead(router, needsPrimaryForFloor(fence, ladder) ? withPrimaryLast(ladder) : ladder, fence)
+
+  const { rejection, guarantee, isStored } = reader
+  const seconds = Math.round(ageMs / 1_000)
+  const sentences = [
+    rejection !== undefined && `The token is rejected (${rejection}) and treated as missing.`,
+    explained.needs,
+    fence.floor === 'dropped' &&
+      'Without a primary, it may miss rows that a redirect has seen, so its outcome would be eventual.',
+    isTokenless(guarantee) &&
+      `The guarantee is ${guarantee}: the read also needs the primary's position, which was not queried here.`,
+    isStored && "The user's entry in the token store was not checked.",
+    ageMs > 0 && `This process is idle: the read would query the servers first. They last responded ${seconds} s ago.`,
+  ]
+  return { ...explained, needs: sentences.filter(Boolean).join(' ') }
+}
+
+/** `token` may also be the value of any of Tidemark's cookies. */
+function readerOf(token: string | undefined, user: string | undefined, sessions: SessionContext): Reader {
+  const { guarantee = 'read-your-writes', stored } = sessions
+  const causal = new CausalHistory(sessions)
+  const isStored = user !== undefined && stored !== undefined
+  const needs = { guarantee, request: undefined, usesTokens: true }
+  const tokens = new ClientTokens(sessions, { user, isStored, mayLackStored: isStored, causal, needs })
+
+  const isMarker = token !== undefined && isUnsignedMarker(token)
+  // The codec refuses a value that is not a string.
+  const given = token === undefined || isMarker ? [] : [typeof token === 'string' ? withoutStamp(token) : token]
+  let rejection: TokenRejection | undefined
+  tokens.accept(given, {
+    isDryRun: true,
+    onRefused(_token, reason) {
+      rejection = reason
+    },
+  })
+
+  // Without a token, only the store knows the user's position, and it is not asked here.
+  if (isMarker || (isStored && tokens.accepted.length === 0)) causal.doubt()
+  return { causal, guarantee, isStored, rejection }
 }
