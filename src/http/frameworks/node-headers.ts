@@ -1,9 +1,9 @@
 /** Adds the token to a response of Node's HTTP servers, at the last moment, and finds out whether the handler goes on. */
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import onHeaders from 'on-headers'
 import type { Exchange } from '../exchange.js'
 import type { HeaderReader, HeaderWriter } from '../protocol/headers.js'
 import { keepFromSharedCaches } from '../response/cache-control.js'
+import { beforeHeaders } from './before-headers.js'
 
 /** What Node's HTTP/1 server keeps between `writeHead` and the first byte. Not documented, so it is checked before use. */
 interface UnsentHead {
@@ -133,20 +133,4 @@ function lowerCase(name: string): string {
 
 function textOf(value: number | string | readonly string[] | undefined): string | null {
   return value === undefined ? null : String(value)
-}
-
-type WriteHead = (status: number, ...rest: unknown[]) => ServerResponse
-
-/** Calls `listener` just before the response's headers are sent. */
-function beforeHeaders(res: ServerResponse, listener: () => void): void {
-  onHeaders(res, listener)
-  // Given a list of name-value pairs, on-headers keeps only the last of several headers with the same name.
-  // Given a flat list, it keeps all.
-  const writeHead = res.writeHead.bind(res) as WriteHead
-  const writeFlat: WriteHead = (status, ...rest) =>
-    writeHead(status, ...rest.map(part => (Array.isArray(part) && Array.isArray(part[0]) ? part.flat() : part)))
-  // The function has a name, and is not written directly as `res.writeHead = () => …`, to save memory. V8 takes
-  // a function in such an assignment for a permanent method and allocates it in the old generation. There it
-  // keeps the whole request in memory for longer. Measured: 1.6 KB for each request, and pauses twice as long.
-  res.writeHead = writeFlat
 }
