@@ -154,7 +154,8 @@ describeRule('the statement log has one line for each statement', {}, servers =>
 
     log.printed.length = 0
     for (const token of ["'private'", '"private"', 'private']) await client.query(`SET tidemark.token = ${token}`)
-    expect(log.printed).toEqual(Array(3).fill(expect.not.stringContaining('private')))
+    for (const value of ['"private"', 'private']) await client.query(`SET app.key = ${value}`)
+    expect(log.printed).toEqual(Array(5).fill(expect.not.stringContaining('private')))
   })
 
   test('when the proxy loses its connection to the primary', async () => {

@@ -10,6 +10,8 @@
  *
  * With commit wait, a read sees every user's acknowledged writes. The method then does not matter, as for a single read.
  */
+
+import { withoutSettingValues } from '../../core/events/without-setting-values.js'
 import type { Scope } from '../../core/execution/execution-context.js'
 import type { ReadFacts } from '../../core/session/request-needs.js'
 import { routeOf } from '../../core/session/route-of.js'
@@ -47,7 +49,7 @@ export class BeginDeferral {
   logWrite(scope: Scope, text = ''): void {
     const route = typeof scope === 'object' ? routeOf(scope.needs.request) : undefined
     if (this.#logged.size >= MAX_LINES || (route !== undefined && this.#logged.has(route))) return
-    const statement = this.#context.withoutValues(text)?.slice(0, MAX_CHARACTERS) ?? ''
+    const statement = withoutSettingValues(this.#context.withoutValues(text)?.slice(0, MAX_CHARACTERS) ?? '')
     const lines = [...this.#logged.values()].filter(each => each === statement).length
     if (this.#logged.has(route ?? statement) || lines >= MAX_ROUTES_OF_STATEMENT) return
     this.#logged.set(route ?? statement, statement)

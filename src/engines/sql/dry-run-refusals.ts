@@ -7,6 +7,7 @@
 
 import type { OperatorLog } from '../../core/events/operator-log.js'
 import type { Outcome } from '../../core/events/outcome.js'
+import { withoutSettingValues } from '../../core/events/without-setting-values.js'
 import type { Scope } from '../../core/execution/execution-context.js'
 import { routeOf } from '../../core/session/route-of.js'
 import { isTokenless } from '../../core/token/history.js'
@@ -44,7 +45,7 @@ export class DryRunRefusals {
     const statement = this.context.withoutValues(text)?.slice(0, MAX_COMPARED_CHARACTERS) ?? ''
 
     const route = typeof scope === 'object' ? routeOf(scope.needs.request) : undefined
-    const shown = JSON.stringify(statement.slice(0, MAX_SHOWN_CHARACTERS))
+    const shown = JSON.stringify(withoutSettingValues(statement.slice(0, MAX_SHOWN_CHARACTERS)))
     this.context.log.once(
       { kind: LOG_KIND, subject: statement, max: MAX_LINES },
       `with replicas on, a statement${route === undefined ? '' : ` of ${route}`} would fail with TIDEMARK_NEEDS_PRIMARY: ${shown}. Its read-only transaction could not leave the replica, and ${reason}. Begin the transaction without READ ONLY, or with the hint /* tidemark: primary */`,
