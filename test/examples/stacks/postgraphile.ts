@@ -5,6 +5,7 @@ import { whilePaused } from '../../support/replicas.js'
 import { Browser } from '../browser.js'
 import type { InstalledExample } from '../install-example.js'
 import { NODE_24, Running, writeControl } from './programs.js'
+import { json } from './recipe-stories.js'
 
 const ROUNDS = 30
 const MEMBERS = ['bob', 'cy', 'dee', 'eve', 'fay', 'gus']
@@ -17,12 +18,14 @@ const SCHEMA = `
   create function app.me() returns text stable language sql as $$ select current_setting('app.user', true) $$;
   create table app.notes (id int generated always as identity primary key, owner text not null default app.me(), body text);
   create function app.notes_port(app.notes) returns int stable language sql as 'select inet_server_port()';
+  create function app.tag(note int, tag text) returns text language sql as
+    $$ update app.notes set body = concat(body, ' #', tag) where id = note returning body $$;
 
   alter table app.notes enable row level security;
   create policy own on app.notes to member using (owner = app.me());
   create policy shared on app.notes to visitor using (owner = 'public');
   grant usage on schema app to member, visitor;
-  grant select, insert on app.notes to member;
+  grant select, insert, update on app.notes to member;
   grant select on app.notes to visitor;
   insert into app.notes (owner) select unnest('{public,ada,${MEMBERS}}'::text[])`
 
@@ -45,6 +48,7 @@ function clientOf({ url }: Running, owner: string) {
   }
 
   return {
+    send,
     add: (body: string) => send(`mutation { createNote(input: { note: { body: "${body}" } }) { clientMutationId } }`),
     async list(): Promise<Note[]> {
       const notes: Note[] = (await send('{ allNotes { nodes { owner body port } } }')).allNotes.nodes
@@ -115,6 +119,27 @@ export function testPostgraphile(example: () => InstalledExample): void {
 
       expect(served).toBeGreaterThan(60)
       expect(Math.abs(served - predicted)).toBeLessThan(20)
+    })
+
+    test('a mutation reads from the primary and shares no request with a query, so no update is lost', async () => {
+      const program = await start('sessions')
+      const [note] = await cluster.query('primary', "select id from app.notes where owner = 'bob'")
+      const tag = (name: number) =>
+        `mutation { tag(input: { note: ${note!.id}, tag: "${name}" }) { query { allNotes { nodes { body port } } } } }`
+
+      // A new client has no token, so only the request's kind keeps its reads on the primary.
+      let notes: Note[] = []
+      for (let round = 0; round < ROUNDS; round++) {
+        notes = (await clientOf(program, 'bob').send(tag(round))).tag.query.allNotes.nodes
+        expect(isFromReplica(notes)).toBe(false)
+      }
+      const lost = ROUNDS - (notes[0]!.body!.split('#').length - 1)
+      console.log(`PostGraphile at 2 s of lag: ${lost} of ${ROUNDS} updates lost`)
+      expect(lost).toBe(0)
+
+      // The recipe opts in one operation at a time, which is safe only as long as PostGraphile refuses batches.
+      const batch = await fetch(`${program.url}/graphql`, json([{ query: '{ __typename }' }, { query: tag(ROUNDS) }]))
+      expect(batch.status).toBe(400)
     })
 
     test('control: an author without her cookies misses her write', async () => {

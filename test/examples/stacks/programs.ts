@@ -55,12 +55,15 @@ export async function build(example: InstalledExample): Promise<void> {
 export async function writeControl(
   example: InstalledExample,
   recipe: string,
-  [part, by]: readonly [string, string],
+  ...changes: readonly (readonly [part: string, by: string])[]
 ): Promise<void> {
   const path = join(example.directory, 'dist', 'recipes', recipe)
-  const source = await readFile(`${path}.js`, 'utf8')
-  if (!source.includes(part)) throw new Error(`the control of ${recipe} changes nothing: ${part} is not in the source`)
-  await writeFile(`${path}-control.js`, source.replace(part, by))
+  let source = await readFile(`${path}.js`, 'utf8')
+  for (const [part, by] of changes) {
+    if (!source.includes(part)) throw new Error(`the control of ${recipe} changes nothing: ${part} is not in the source`)
+    source = source.replace(part, by)
+  }
+  await writeFile(`${path}-control.js`, source)
 }
 
 export interface Reads {

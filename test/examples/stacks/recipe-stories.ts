@@ -23,7 +23,11 @@ export interface Story {
   readonly wrong: unknown
 }
 
-const json = (body: unknown) => ({ method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) })
+export const json = (body: unknown) => ({
+  method: 'POST',
+  headers: { 'content-type': 'application/json' },
+  body: JSON.stringify(body),
+})
 
 async function statusOf(pending: Promise<Response>): Promise<number> {
   const response = await pending
@@ -31,11 +35,50 @@ async function statusOf(pending: Promise<Response>): Promise<number> {
   return response.status
 }
 
-async function newEditor(cluster: Cluster, url: string): Promise<Browser> {
+export async function newEditor(cluster: Cluster, url: string): Promise<Browser> {
   const name = randomUUID()
   await cluster.query('primary', 'insert into editors values ($1)', [name])
   return new Browser(url, { 'x-user': name })
 }
+
+/** Opts in each query by itself, although the operations of a batch share their context. */
+const OPT_IN_BY_OPERATION: Record<string, Story['control']> = {
+  yoga: [
+    'queriesOnReplicas, yoga.requestListener',
+    `createYoga({
+      schema: createSchema({ typeDefs, resolvers }),
+      context: ({ request }) => contextOf(request, request.headers.get('x-user')),
+      batching: true,
+      plugins: [{
+        onExecute({ args, executeFn, setExecuteFn }) {
+          if (args.document.definitions[0].operation !== 'query') return
+          setExecuteFn(args => db.withOptions({ guarantee: 'read-your-writes' }, () => executeFn(args)))
+        },
+      }],
+    }).requestListener`,
+  ],
+  apollo: [
+    'typeDefs, resolvers, allow',
+    `typeDefs, resolvers: { ...resolvers, Query: Object.fromEntries(Object.entries(resolvers.Query).map(([name, resolve]) =>
+      [name, (...args) => db.withOptions({ guarantee: 'read-your-writes' }, () => resolve(...args))])) }, allow`,
+  ],
+}
+
+const sharedLoader = (program: string): Story => ({
+  program,
+  title: 'a mutation does not get a stale row from the loader of its batch',
+  async play({ cluster, url, photo, pause }) {
+    const editor = await newEditor(cluster, url)
+    const send = async (body: unknown) => (await editor.fetch(`${url}/graphql`, json(body))).json()
+    const find = { query: `{ photo(id: ${photo}) { caption } }` }
+    await pause(() => send(find))
+    await cluster.query('primary', "update photos set caption = 'Gulls #ann' where id = $1", [photo])
+    return (await send([find, { query: `mutation { tag(id: ${photo}, tag: "bob") { caption } }` }]))[1]
+  },
+  right: { data: { tag: { caption: 'Gulls #ann #bob' } } },
+  control: OPT_IN_BY_OPERATION[program]!,
+  wrong: { data: { tag: { caption: 'Gulls #bob' } } },
+})
 
 const graphql = (program: string): Story => ({
   program,
@@ -57,22 +100,23 @@ const graphql = (program: string): Story => ({
     return send(cy, find)
   },
   right: { data: { photo: { caption: 'Gulls #old #ada #bob #cy' } } },
-  control: ["=== 'query'", '!== undefined'],
+  control: ['readYourWrites(db)', "readYourWrites(db, { guarantee: 'read-your-writes' })"],
   wrong: { data: { photo: { caption: 'Gulls #old #cy' } } },
 })
 
 const demotedEditor = (program: string): Story => ({
   program,
-  title: 'a demoted editor cannot save, although `context` has no special code',
+  title: 'a demoted editor cannot save, although a query of the batch has looked up the user',
   async play({ cluster, url, photo, pause }) {
     const editor = await newEditor(cluster, url)
-    const send = async (query: string) => (await editor.fetch(`${url}/graphql`, json({ query }))).json()
-    await pause(() => send(`{ photo(id: ${photo}) { caption } }`))
+    const send = async (body: unknown) => (await editor.fetch(`${url}/graphql`, json(body))).json()
+    const ask = { query: '{ mayEdit }' }
+    await pause(() => send(ask))
     await cluster.query('primary', 'delete from editors')
-    return send(`mutation { tag(id: ${photo}, tag: "late") { caption } }`)
+    return (await send([ask, { query: `mutation { tag(id: ${photo}, tag: "late") { caption } }` }]))[1]
   },
   right: { data: { tag: null } },
-  control: ['readYourWrites(db)', "readYourWrites(db, { guarantee: 'read-your-writes' })"],
+  control: OPT_IN_BY_OPERATION[program]!,
   wrong: { data: { tag: { caption: 'Gulls #late' } } },
 })
 
@@ -201,6 +245,8 @@ const cache: Story = {
 export const STORIES = [
   graphql('yoga'),
   graphql('apollo'),
+  sharedLoader('yoga'),
+  sharedLoader('apollo'),
   demotedEditor('yoga'),
   demotedEditor('apollo'),
   betterAuth,

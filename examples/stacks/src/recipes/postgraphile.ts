@@ -13,6 +13,7 @@ import { listen, options, user } from '../setup.js'
 const { PRIMARY_URL, DRY_RUN } = process.env
 const db = await tidemark({ primary: PRIMARY_URL!, ...options, deferBegin: true, useReplicas: !DRY_RUN, logger: console })
 
+// PostGraphile accepts no batches, so an operation shares nothing with a mutation.
 const queriesOnReplicas: GraphileConfig.Plugin = {
   name: 'QueriesOnReplicas',
   grafast: {
