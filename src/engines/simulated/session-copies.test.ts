@@ -162,3 +162,39 @@ describe.each(Object.entries(UNCERTAINTIES))('%s', (_name, kind) => {
 test('the replica serves every copy of a session that has neither', async () => {
   expect(await readCopies({ open: withToken }, true)).toEqual(forAllCopies('old from b, read-your-writes'))
 })
+
+describe("without a primary, the token store's floor", () => {
+  async function outage() {
+    const world = await afterTwoWrites('marked')
+    await world.stopPrimary()
+    return world
+  }
+
+  test.each(['a fork', 'after it has merged its fork', 'merged into a session of the user'])(
+    "stays out of the client's token: %s",
+    async name => {
+      const world = await outage()
+      const session = withToken(world)
+      await world.read(session)
+
+      const token = COPIES[name]!(session, world).clientTokens.forClient()
+      expect(await world.read(world.db.session(token, ANN))).toBe(DEGRADED)
+    },
+  )
+
+  test('remains a floor when the session records a position', async () => {
+    const world = await outage()
+    const session = withToken(world)
+    await world.read(session)
+
+    session.causal.saw(session.history.writes)
+    expect(await world.read(session)).toBe(DEGRADED)
+  })
+
+  test("is part of the session's history", async () => {
+    const world = await outage()
+    const session = withToken(world)
+    await world.read(session)
+    expect(session.fork().history.uncertain).toBe(true)
+  })
+})
