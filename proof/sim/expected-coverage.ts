@@ -1,4 +1,5 @@
 /** Events that must happen at least once in a run of many seeds. The run proves nothing about an event that never happened. */
+import { COPIES } from './copies.js'
 import type { Focus } from './focus.js'
 import type { Coverage } from './seed-report.js'
 
@@ -57,6 +58,7 @@ export const EXPECTED: readonly string[] = [
   ...FORGERIES.map(each => `forged ${each}`),
   ...ERRORS.map(each => `error ${each}`),
   ...OTHERS,
+  ...COPIES.map(each => `copy: ${each}`),
   ...LATEST.map(each => `latest: ${each}`),
   ...COMMIT_WAIT,
   'fault stop-process',

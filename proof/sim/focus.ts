@@ -21,6 +21,8 @@ export interface Focus {
   readonly latest?: 'plain' | 'by table'
   /** Some requests are pages (`request-pages.ts`). */
   readonly pages?: true
+  /** Some actions run in copies of their session (`copies.ts`). */
+  readonly copies?: true
   /** Faults that must all happen. */
   readonly faults?: readonly Fault['name'][]
 }
@@ -36,6 +38,7 @@ export function isInFocus({ world, steps }: Schedule, focus: Focus): boolean {
   if (monotonic && !world.devices.some(({ guarantee }) => guarantee === 'monotonic-reads')) return false
   if (focus.latest !== undefined && world.latest?.byTable !== (focus.latest === 'by table')) return false
   if (focus.pages && !steps.some(({ kind }) => kind === 'request-page')) return false
+  if (focus.copies && !steps.some(step => step.kind === 'request' && step.actions.some(({ copy }) => copy))) return false
   if (store !== undefined && (world.store !== undefined) !== store) return false
   return faults.every(name => steps.some(step => step.kind === 'fault' && step.fault.name === name))
 }

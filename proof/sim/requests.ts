@@ -9,6 +9,7 @@ import { isMark, listItems, TOKEN_HEADER } from '../../src/http/protocol/carrier
 import type { HeaderReader } from '../../src/http/protocol/headers.js'
 import { act, type Overlooked } from './actions.js'
 import type { AppSession } from './app-session.js'
+import { copiesOf } from './copies.js'
 import type { Device } from './device.js'
 import { forge } from './forged-token.js'
 import { OWN_RULES } from './own-rules.js'
@@ -104,6 +105,7 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
   void session.startLookup()?.then(() => {
     isUnaided = session.history.uncertain
   })
+  const inCopy = copiesOf(session, step.actions)
   let lackedPrimary = !db.core.cluster.writable
   const stopWatching = db.core.cluster.onChange(() => {
     lackedPrimary ||= !db.core.cluster.writable
@@ -118,8 +120,10 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
     const { unmarkedWrites } = world
     const wasUncertain = session.history.uncertain
     const { doubts } = session.causal
+    if (plan.copy !== undefined) tally.add(`copy: ${plan.copy}`)
+    const acting = plan.copy ? inCopy(plan.copy, own => act(plan, each, { ...context, session: own })) : act(plan, each, context)
     underWay.push(
-      act(plan, each, context).then(() => {
+      acting.then(() => {
         if (isUnaided) each.unaided = true
         if (each.writes !== undefined && isUnstored(session, world)) {
           each.unstored = true

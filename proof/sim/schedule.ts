@@ -212,7 +212,12 @@ export interface ActionPlan {
   readonly abortMs: number | undefined
   /** Whether this read asks for `latest`, whatever its session's guarantee is. Default false. */
   readonly latest?: boolean
+  /** The action runs in this copy of the request's session, which is then merged. Default: in the session itself. */
+  readonly copy?: Copy
 }
+
+/** `fork by token`: only the fork's token is merged. `early fork`: it is made when the request begins, and merges the session. */
+export type Copy = 'fork' | 'fork by token' | 'early fork'
 
 export interface FaultStep {
   readonly kind: 'fault'

@@ -1,5 +1,6 @@
 /** The worlds that belong to a seed: one cluster, one cluster with commit wait, and several regions that take writes. */
 
+import { drawCopies } from './copies.js'
 import { drawCommitWait } from './draw-commit-wait.js'
 import { drawOverload } from './draw-overload.js'
 import { drawSchedule } from './draw-schedule.js'
@@ -53,7 +54,7 @@ export function oneCluster(seed: number, ops: number): SeedWorld {
 
 export function drawOneCluster(seed: number, ops: number): Schedule {
   if (seed % QUORUM_OUTAGE_EVERY === 21) return drawQuorumOutage(seed, ops)
-  return drawRequestPages(drawStoreCuts(drawOverload(drawSchedule(seed, ops))))
+  return drawCopies(drawRequestPages(drawStoreCuts(drawOverload(drawSchedule(seed, ops)))))
 }
 
 export function withCommitWait(seed: number, ops: number): SeedWorld {

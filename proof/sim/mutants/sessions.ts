@@ -88,6 +88,25 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     focus: { store: false },
   },
   {
+    name: 'fork-forgets-a-floor',
+    breaks: "a fork has the positions of its origin, but not the token store's floor",
+    edits: [
+      { file: 'src/core/session/floors.js', find: 'fork.#ofStore = this.#ofStore;', replace: '' },
+      {
+        file: 'src/core/session/causal-history.js',
+        find: 'fork.#history = this.#history;',
+        replace: 'fork.#history = this.#own;',
+      },
+    ],
+    focus: { store: true, copies: true, faults: ['store-cut'] },
+  },
+  {
+    name: 'merge-forgets-writes',
+    breaks: 'a session does not get the positions of a session that it merges',
+    edits: [{ file: 'src/core/session/causal-history.js', find: 'this.#includePositions(other, other.#grewAt);', replace: '' }],
+    focus: { copies: true },
+  },
+  {
     name: 'acknowledged-before-stored',
     breaks: 'a write is acknowledged before the store has its position',
     edits: [
