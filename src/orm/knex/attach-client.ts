@@ -3,8 +3,9 @@ import type { Attachment } from '../attach/attachment.js'
 import type { OrmEngine } from '../attach/orm-engine.js'
 import { checkPoolConfig } from './check-knex.js'
 import { extendClient } from './extend-client.js'
-import type { KnexClient, KnexConfig, TarnPool } from './internals.js'
+import type { KnexClient, KnexConfig, TarnPool, ToKnexError } from './internals.js'
 import { knexSettings } from './knex-settings.js'
+import { emitAcquireFail } from './pool-events.js'
 import { redirectPool } from './redirect-pool.js'
 
 export interface Takeover {
@@ -16,9 +17,12 @@ export interface Takeover {
 
 /** Redirects the client's pool, and each pool that `initialize()` makes later. */
 export function attachClient(client: KnexClient, pool: TarnPool, { attachment, engine, timeout }: Takeover): void {
-  const toKnexError = (cause: unknown) => {
-    if (!attachment.connectFailureOf(cause)?.isTimeout) return cause
-    return Object.assign(Reflect.construct(timeout.constructor, [timeout.message]), { cause })
+  const toKnexError: ToKnexError = (cause, connection) => {
+    const failure = attachment.connectFailureOf(cause)
+    const error = failure?.isTimeout ? Object.assign(Reflect.construct(timeout.constructor, [timeout.message]), { cause }) : cause
+
+    if (failure !== undefined && connection !== undefined) emitAcquireFail(connection, error)
+    return error
   }
   const redirect = (each: TarnPool) => {
     redirectPool(client, each, attachment, toKnexError)

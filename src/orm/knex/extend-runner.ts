@@ -1,4 +1,4 @@
-import type { KnexRunner } from './internals.js'
+import type { KnexRunner, ToKnexError } from './internals.js'
 import { whileDeferring } from './redirect-pool.js'
 
 /**
@@ -7,10 +7,10 @@ import { whileDeferring } from './redirect-pool.js'
  * Here and below, the function gets a name before it is assigned. V8 allocates a function that is assigned straight to a
  * property in the old generation, where it would keep the runner and its rows until the next full collection.
  */
-export function convertErrors(runner: KnexRunner, toKnexError: (error: unknown) => unknown): void {
+export function convertErrors(runner: KnexRunner, toKnexError: ToKnexError): void {
   const { query } = runner
   const rethrow = (error: Error) => {
-    throw toKnexError(error)
+    throw toKnexError(error, runner.connection)
   }
 
   const converting: KnexRunner['query'] = statement => {

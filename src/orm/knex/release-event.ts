@@ -4,12 +4,11 @@
  * with each read until writes starve. So they are skipped. The listeners are still called, because they may count.
  */
 import { EventEmitter } from 'node:events'
+import { SENDING_METHODS } from '../../engines/sql/statement-watch.js'
 import type { Attachment } from '../attach/attachment.js'
+import { startListeners } from './call-listeners.js'
 import type { KnexClient, KnexConnection } from './internals.js'
-import { emitWith } from './pool-events.js'
 
-/** Only mysql2 has the last two. */
-const SENDING_METHODS = ['query', 'execute', 'changeUser']
 const SUBJECT = "a listener of release on Knex's pool"
 const SKIPPED =
   `after attach(), the statements of ${SUBJECT} are skipped when the client holds no connection to the primary, as after ` +
@@ -27,7 +26,8 @@ export function emitRelease(client: KnexClient, connection: KnexConnection, atta
   const originals = Object.fromEntries(skipped.map(name => [name, Reflect.get(connection, name)]))
   for (const name of skipped) Reflect.set(connection, name, skip)
 
-  emitWith(client, 'release', connection)
+  const calls = client.pool.emitter.listeners('release').map(listener => () => listener(connection))
+  startListeners({ client, event: 'release', connection, calls })
   Object.assign(connection, originals)
 }
 
