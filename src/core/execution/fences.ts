@@ -146,7 +146,7 @@ export class Fences<L extends Lease, N extends EngineNode<L>> {
   /** Asks the primary for its position. `undefined`: the server gives none, or is not the primary any more. */
   async #primaryPosition(signal: AbortSignal | undefined): Promise<Position | undefined> {
     const { nodes } = this.#context
-    const { lease, node } = await this.#primary.acquire(signal)
+    const { lease, node } = await this.#primary.acquire({ signal })
     return positionOfWriter(lease, nodes.get(node)!, this.#context)
   }
 

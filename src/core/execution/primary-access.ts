@@ -3,7 +3,7 @@
  * there must still take writes, in the timeline that Tidemark knows as the present one.
  */
 
-import type { Caller } from '../fairness/fair-queue.js'
+import type { ConnectionWait } from '../fairness/connection-wait.js'
 import type { Share } from '../fairness/pool-shares.js'
 import type { Node } from '../node/node.js'
 import type { Unsubscribe } from '../node/node-list.js'
@@ -11,6 +11,7 @@ import type { Position } from '../position/position.js'
 import type { Session } from '../session/session.js'
 import { settleWithin } from '../support/settle-within.js'
 import { untilAborted } from '../support/until-aborted.js'
+import { acquireFrom } from './acquire-from.js'
 import type { EngineNode, Lease } from './engine.js'
 import { NoPrimaryError } from './errors.js'
 import type { ExecutionContext, NodeLease } from './execution-context.js'
@@ -23,15 +24,16 @@ import { SlowAddress } from './slow-address.js'
 /** The search for the primary fails after this many connections that lead to another server. */
 const MAX_TRIES = 3
 
-export interface PrimaryRequest {
+export interface PrimaryWait extends Omit<ConnectionWait, 'leftMs'> {
+  /** If it knows of a newer primary than this process, that one is looked for first. Its caller is the default `caller`. */
+  readonly session?: Session | undefined
+  /** Knows how much of the user's connection timeout the request has used already. */
+  readonly retry?: FailoverRetry
+}
+
+export interface PrimaryRequest extends PrimaryWait {
   readonly need: PrimaryNeed
   readonly retry: FailoverRetry
-  readonly signal: AbortSignal | undefined
-  /** See {@link PrimaryAccess.acquire}. */
-  readonly session?: Session | undefined
-  readonly caller?: Caller | undefined
-  /** Set for a connection that a client will keep. */
-  readonly share?: Share | undefined
 }
 
 export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
@@ -61,18 +63,9 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
     return undefined
   }
 
-  /**
-   * Waits for a connection to the primary. If `session` knows of a newer primary than this process, that one is looked
-   * for first. Rejects with the driver's error, or {@link NoPrimaryError}. While all connections are in use, `caller`
-   * shares them fairly with others. `spentMs`: the part of the user's connection timeout that the request has used already.
-   */
-  async acquire(
-    signal?: AbortSignal,
-    session?: Session,
-    caller = session?.caller,
-    spentMs = 0,
-    share?: Share,
-  ): Promise<NodeLease<L>> {
+  /** Waits for a connection to the primary. Rejects with the driver's error, or {@link NoPrimaryError}. */
+  async acquire(wait: PrimaryWait): Promise<NodeLease<L>> {
+    const { signal, session, share } = wait
     const { cluster, monitor, lostWriteDetector } = this.#context
     const finding = session === undefined ? undefined : lostWriteDetector.findLaterPrimary(session)
     if (finding !== undefined) await untilAborted(finding, signal)
@@ -97,7 +90,7 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
       }
       if (node === undefined) break
 
-      const lease = await this.#waitForConnection(node, signal, caller, spentMs, share)
+      const lease = await this.#waitForConnection(node, wait)
       if (lease === undefined) continue
 
       if (!this.#writesHere(lease, node)) {
@@ -116,13 +109,15 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
   }
 
   /** As {@link acquire}, but waits out a failover. `undefined`: there is a primary again, and the request must start over. */
-  async acquireOrWait({ need, retry, signal, session, caller, share }: PrimaryRequest): Promise<NodeLease<L> | undefined> {
+  async acquireOrWait(request: PrimaryRequest): Promise<NodeLease<L> | undefined> {
+    const { need, retry, signal } = request
+
     // If the wait runs out, the statement is sent all the same, and the server decides.
     const isHeld = this.failover.holds(need)
     if (isHeld && (await retry.hold(need, signal))) return undefined
 
     try {
-      const leased = await this.acquire(signal, session, caller, retry.spentMs, share)
+      const leased = await this.acquire(request)
       // Late polls hold a request only once. Otherwise it could lose its turn in a full pool again and again.
       if (isHeld || (retry.hasTimeLeft && this.failover.isPollLate)) return leased
 
@@ -159,7 +154,7 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
     }
 
     return untilAborted(
-      this.acquire(signal).then(queryPosition, () => undefined),
+      this.acquire({ signal }).then(queryPosition, () => undefined),
       signal,
     )
   }
@@ -170,15 +165,11 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
   }
 
   /** Waits in the pool of `node`. Resolves to `undefined` if the node is replaced or lost meanwhile. */
-  #waitForConnection(
-    node: Node,
-    signal: AbortSignal | undefined,
-    caller: Caller | undefined,
-    spentMs: number,
-    share: Share | undefined,
-  ): Promise<L | undefined> {
+  #waitForConnection(node: Node, wait: PrimaryWait): Promise<L | undefined> {
+    const { signal, session, caller = session?.caller, share } = wait
+    const spentMs = wait.retry?.spentMs ?? 0
     const leftMs = spentMs > 0 && node.waitLimitMs !== undefined ? Math.max(1, node.waitLimitMs - spentMs) : undefined
-    const acquire = (wait: AbortSignal) => this.#context.nodes.get(node)!.acquired(undefined, wait, caller, leftMs, share)
+    const acquire = (own: AbortSignal) => acquireFrom(this.#context.nodes.get(node)!, { signal: own, caller, leftMs, share })
 
     return this.#inFlight.arrival(node, acquire, signal).catch(error => {
       if (!signal?.aborted) noteError(error, node, true, this.#context)

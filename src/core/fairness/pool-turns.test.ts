@@ -26,8 +26,8 @@ function fullPool() {
 test("aborted requests leave the line and the pool, and the caller's next request moves up", async () => {
   const { clock, turns, requests, answer } = fullPool()
   const gone = new AbortController()
-  const aborted = ['eve', 'eve', undefined].map(caller => turns.acquire(gone.signal, caller).catch(reason => reason))
-  const next = turns.acquire(undefined, 'eve')
+  const aborted = ['eve', 'eve', undefined].map(caller => turns.acquire({ signal: gone.signal, caller }).catch(reason => reason))
+  const next = turns.acquire({ caller: 'eve' })
   gone.abort('gone')
   expect(await Promise.all(aborted)).toEqual(['gone', 'gone', 'gone'])
   expect([requests.size, turns.waitingCount]).toEqual([1, 0])
@@ -37,9 +37,9 @@ test("aborted requests leave the line and the pool, and the caller's next reques
 
 test.each([undefined, 80])('one deadline counts for the wait in the line and the wait in the pool (left: %s)', async leftMs => {
   const { clock, turns, requests, answer } = fullPool()
-  void turns.acquire(undefined, 'eve')
+  void turns.acquire({ caller: 'eve' })
   let failure: unknown
-  turns.acquire(undefined, 'eve', leftMs).catch(error => (failure = error.message))
+  turns.acquire({ caller: 'eve', leftMs }).catch(error => (failure = error.message))
   await clock.advance(60)
   answer()
   expect([failure, requests.size]).toEqual([undefined, 1])

@@ -12,8 +12,9 @@
 
 import type { Clock, Timer } from '../support/clock.js'
 import { queueMicrotask } from '../support/timers.js'
-import { type Caller, FairQueue, type HasRoom, type Leave } from './fair-queue.js'
-import type { PoolShares, Share } from './pool-shares.js'
+import type { ConnectionWait } from './connection-wait.js'
+import { FairQueue, type HasRoom, type Leave } from './fair-queue.js'
+import type { PoolShares } from './pool-shares.js'
 
 /** Takes a request out of its queue, so that it is never answered. Does nothing after the answer. */
 export type Withdraw = () => void
@@ -62,15 +63,13 @@ export class PoolTurns<L> {
     if (this.#queue.waitingCount > 0) queueMicrotask(() => this.#queue.move())
   }
 
-  /**
-   * Resolves to a connection. Rejects with the pool's error, at the deadline, or with the signal's reason. Without a
-   * `caller`, the request goes straight to the pool. `leftMs`: an earlier deadline, for a request that has waited elsewhere.
-   */
-  acquire(signal?: AbortSignal, caller?: Caller, leftMs?: number, share?: Share): Promise<L> {
+  /** Resolves to a connection. Rejects with the pool's error, at the deadline, or with the signal's reason. */
+  acquire(wait: ConnectionWait): Promise<L> {
+    const { signal, caller, share } = wait
     if (signal?.aborted) return Promise.reject(signal.reason)
 
     const { shares } = this.#pool
-    if (!shares?.appliesTo(share)) return this.#acquire(signal, caller, leftMs)
+    if (!shares?.appliesTo(share)) return this.#acquire(wait)
 
     let leaveShare: Leave | undefined
     const waitForShare: FirstWait = proceed =>
@@ -79,7 +78,7 @@ export class PoolTurns<L> {
         proceed()
       })
 
-    return this.#acquire(signal, caller, leftMs, waitForShare).then(
+    return this.#acquire(wait, waitForShare).then(
       lease => {
         if (leaveShare !== undefined) this.#shareSlots.set(lease, leaveShare)
         return lease
@@ -97,7 +96,7 @@ export class PoolTurns<L> {
     leave?.()
   }
 
-  #acquire(signal?: AbortSignal, caller?: Caller, leftMs?: number, firstWait?: FirstWait): Promise<L> {
+  #acquire({ signal, caller, leftMs }: ConnectionWait, firstWait?: FirstWait): Promise<L> {
     return new Promise((resolve, reject) => {
       let timer: Timer | undefined
       let leaveLine: Withdraw | undefined

@@ -66,7 +66,7 @@ export class SimulatedNode implements EngineNode<SimulatedLease> {
   }
 
   acquired(_quick?: unknown, signal?: AbortSignal, caller?: Caller, leftMs?: number): Promise<SimulatedLease> {
-    return this.#pool.turns.acquire(signal, caller, leftMs)
+    return this.#pool.turns.acquire({ signal, caller, leftMs })
   }
 
   async probe(timeoutMs: number): Promise<Observation> {

@@ -44,9 +44,10 @@ export function ormEngine(driver: Driver): OrmEngine {
       db.reopen(configOf(settings, options), driver)
       setUpWith(db, settings)
     },
-    checkOut: pool =>
+    checkOut: (pool, wait) =>
       new Promise((resolve, reject) => {
-        ;(pool as Pool).getConnection((error, connection) => (error ? reject(error) : resolve(connection)))
+        const done = (error: unknown, connection?: RoutedConnection) => (error ? reject(error) : resolve(connection!))
+        Reflect.apply((pool as Pool).getConnection, pool, wait === undefined ? [done] : [done, wait])
       }),
     release: (connection, discard) => (connection as RoutedConnection)[discard ? 'destroy' : 'release'](),
     checkoutOf: connection => (connection as RoutedConnection).checkout,

@@ -1,0 +1,17 @@
+import type { Caller } from './fair-queue.js'
+import type { Share } from './pool-shares.js'
+
+/** One request's wait for a connection. The released `EngineNode.acquired` takes the same facts as parameters. */
+export interface ConnectionWait {
+  /** Ends the wait, and takes the request out of every queue. */
+  readonly signal?: AbortSignal | undefined
+  /** Whose turn it takes while all connections are in use. Without one, the request goes straight to the driver's pool. */
+  readonly caller?: Caller | undefined
+  /** The rest of the user's time limit, if the request has waited elsewhere before. */
+  readonly leftMs?: number | undefined
+  /** Set for a connection that a client will keep. */
+  readonly share?: Share | undefined
+}
+
+/** What a checkout from a routed pool says about the waits of its client. */
+export type CheckoutWait = Pick<ConnectionWait, 'share'>
