@@ -6,6 +6,7 @@ import { PROXY_MUTANTS } from './proxy.js'
 import { REQUEST_MUTANTS } from './requests.js'
 import { SESSION_CACHE_MUTANTS } from './session-cache.js'
 import { SWITCHOVER_MUTANTS } from './switchover.js'
+import { TWO_POOLS_MUTANTS } from './two-pools.js'
 import { UNHEALTHY_REPLICA_MUTANTS } from './unhealthy-replicas.js'
 import { WITH_OPTIONS_MUTANTS } from './with-options.js'
 
@@ -18,5 +19,6 @@ export const MUTANTS: readonly SourceMutant[] = [
   ...UNHEALTHY_REPLICA_MUTANTS,
   ...SESSION_CACHE_MUTANTS,
   ...SWITCHOVER_MUTANTS,
+  ...TWO_POOLS_MUTANTS,
   ...WITH_OPTIONS_MUTANTS,
 ]

@@ -60,7 +60,9 @@ export const SWITCHOVER_MUTANTS: readonly SourceMutant[] = [
       simulated('the connection timeout holds if the primary stays away'),
     ],
   ]),
-  ...mutantsOf('src/core/execution/primary-access.ts', [['write-gets-timeout-twice', 'retry.spentMs', '0', FULL_POOL]]),
+  ...mutantsOf('src/core/execution/primary-access.ts', [
+    ['write-gets-timeout-twice', 'wait.retry?.spentMs ?? 0', '0', FULL_POOL],
+  ]),
   ...mutantsOf('src/core/read/read-failures.ts', [['read-gets-timeout-twice', 'this.#read.retry?.spentMs ?? 0', '0', FULL_POOL]]),
   ...mutantsOf('src/engines/postgres/connections/connection-check.ts', [
     [

@@ -48,6 +48,19 @@ test('operations share a tick only within one call of withOptions', async () => 
   expect(ticks).toEqual([['feed 1', 'feed 2'], ['plain'], ['album']])
 })
 
+test('background work shares no tick with other work that has no session', async () => {
+  const db = { currentSession: undefined, isInBackground: false }
+  const extension = readYourWrites(db)
+  const { ticks, query } = batchingByTick()
+  const send = (isInBackground: boolean, args: string) => {
+    db.isInBackground = isInBackground
+    return extension.query.$allOperations({ args, query })
+  }
+
+  await Promise.all([send(false, 'job'), send(true, 'login 1'), send(true, 'login 2')])
+  await expect.poll(() => ticks).toEqual([['job'], ['login 1', 'login 2']])
+})
+
 test('anything but a database is an error that says what was expected', () => {
   for (const wrong of [undefined, {}, Promise.resolve()]) {
     expect(() => readYourWrites(wrong as never)).toThrow('needs the database that tidemark() resolves to')

@@ -70,6 +70,10 @@ export const ADVICE: Readonly<Partial<Record<PrimaryReason, Advice>>> = Object.f
     finding: 'ran outside a session',
     remedy: 'That is right for logins and jobs; other routes belong behind the middleware.',
   },
+  'primary-pool': {
+    finding: 'came through db.primary.pool',
+    remedy: 'Those stay on the primary in any case.',
+  },
   requested: {
     finding: 'asked for the primary',
     remedy: 'Remove the hint or option where it is unnecessary.',

@@ -28,8 +28,8 @@ export interface PoolInTurns<L> {
   readonly timeoutMs: number
   /** @internal Sets that deadline. Default: a plain timer. */
   deadline?(onLate: () => void): Timer
-  /** @internal */
-  readonly shares?: PoolShares | undefined
+  /** @internal `undefined` as long as the pool is not divided. */
+  shares?(): PoolShares | undefined
   /** Makes the error for a request that has waited that long. */
   timedOut(): Error
   /** Whether one more request would get a connection, also a new one, without waiting for another caller's. */
@@ -54,7 +54,7 @@ export class PoolTurns<L> {
 
   /** How many requests wait here. The pool's own count does not include them. */
   get waitingCount(): number {
-    return this.#queue.waitingCount + (this.#pool.shares?.waitingCount ?? 0)
+    return this.#queue.waitingCount + (this.#pool.shares?.()?.waitingCount ?? 0)
   }
 
   /** Call this when a connection has become free. A caller's first request may still wait for a new one to open. */
@@ -68,7 +68,7 @@ export class PoolTurns<L> {
     const { signal, caller, share } = wait
     if (signal?.aborted) return Promise.reject(signal.reason)
 
-    const { shares } = this.#pool
+    const shares = this.#pool.shares?.()
     if (!shares?.appliesTo(share)) return this.#acquire(wait)
 
     let leaveShare: Leave | undefined

@@ -12,6 +12,8 @@ export interface SqlStatement extends StatementFacts {
   readonly onlyChangesSession?: boolean
   /** @internal Whether the text changes no data, although it may take a lock or leave state. Default false. */
   readonly writesNothing?: boolean
+  /** @internal Whether the text itself writes, so that a read-only server refuses it. Code that it calls does not count. Default false. */
+  readonly writesByText?: boolean | undefined
   /** Whether the text is too long to parse, so that its kind is only what `skim` has found. Default false. */
   readonly isSkimmed?: boolean
   /** Whether the text has more than one statement. */

@@ -21,6 +21,8 @@ const firstWordOf = (text: string) => FIRST_WORD.exec(text.slice(0, HEAD_CHARACT
 
 export const beginsLikeRead = (text: string): boolean => /^(select|with|values|table)$/i.test(firstWordOf(text))
 
+export const beginsLikeWrite = (text: string): boolean => /^(insert|update|delete|merge|replace)$/i.test(firstWordOf(text))
+
 /** What the text looks like, if it is one statement about rows. `undefined`: it may be anything. */
 export function skim(text: string): 'read' | 'write' | undefined {
   const first = firstWordOf(text).toLowerCase()

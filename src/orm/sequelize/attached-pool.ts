@@ -69,7 +69,8 @@ export class AttachedPool implements Pool {
 
     // With `replication`, applications rely on the primary for all but the type SELECT, including raw queries.
     const isForWritePool = type === 'write' || (this.write !== undefined && type !== undefined && type !== 'SELECT')
-    const removeHint = useMaster || isForWritePool ? hintPrimary(connection) : undefined
+    const needsHint = (useMaster || isForWritePool) && !this.#attachment.keepsRouting
+    const removeHint = needsHint ? hintPrimary(connection) : undefined
     const stopListening = this.#releaseWhenBroken(connection)
 
     this.#cleanups.set(connection, () => {

@@ -1,6 +1,6 @@
 import { ConfigurationError } from '../../core/support/errors.js'
 import { checkMembers } from '../attach/refusal.js'
-import { type DataSource, type DriverAccess, SUPPORTED } from './internals.js'
+import { type DataSource, type DriverAccess, type Routing, SUPPORTED } from './internals.js'
 
 /** Throws {@link ConfigurationError} if the adapter cannot take the data source over. */
 export function checkDataSource(orm: unknown): DataSource {
@@ -22,8 +22,8 @@ export function checkDataSource(orm: unknown): DataSource {
 }
 
 /** Loads the code of one engine only. */
-export async function loadDriverAccess(source: DataSource): Promise<DriverAccess> {
+export async function loadDriverAccess(source: DataSource, routing: Routing): Promise<DriverAccess> {
   const isPostgres = source.driver.options.type === 'postgres'
   const { driverAccess } = await (isPostgres ? import('./postgres-driver.js') : import('./mysql-driver.js'))
-  return driverAccess(source)
+  return driverAccess(source, routing)
 }

@@ -30,6 +30,8 @@ export interface Statement {
   readonly onlyChangesSession?: boolean
   /** @internal Whether the text changes no data, although it may take a lock or leave state. Default false. */
   readonly writesNothing?: boolean
+  /** @internal Whether the text itself writes, so that a read-only server refuses it. Code that it calls does not count. Default false. */
+  readonly writesByText?: boolean | undefined
   readonly state: StateUse
   /** Whether the text itself shows that it leaves state. With a stored function, for example, that is only possible. */
   readonly leavesState: boolean

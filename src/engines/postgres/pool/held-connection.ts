@@ -284,6 +284,10 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
     })
   }
 
+  protected showsConnectionId({ statement }: Classified): boolean {
+    return statement.functions.some(({ name }) => name === 'pg_backend_pid')
+  }
+
   protected override mayCommit({ statement }: Classified, text: string): boolean | undefined {
     const { kind, isMulti, transactionAfter } = statement
     return kind === 'unknown' || (isMulti && transactionAfter !== 'unchanged') ? COMMITS.test(text) : undefined

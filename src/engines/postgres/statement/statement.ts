@@ -75,6 +75,8 @@ export interface Statement {
   readonly onlyChangesSession?: boolean
   /** @internal Whether the text changes no data, although it may take a lock or leave state. Default false. */
   readonly writesNothing?: boolean
+  /** @internal Whether the text itself writes, so that a read-only server refuses it. Code that it calls does not count. Default false. */
+  readonly writesByText?: boolean | undefined
   /** What the text itself does with its session. `Classified` adds the code that it reaches. */
   readonly ownUse: SessionUse
   /**

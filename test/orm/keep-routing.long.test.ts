@@ -1,0 +1,97 @@
+/** The option `keepRouting`. `test/rules/two-pools` has the routing of its two pools. */
+import knex from 'knex'
+import { QueryTypes, Sequelize } from 'sequelize'
+import { DataSource } from 'typeorm'
+import { describe, expect, onTestFinished, test } from 'vitest'
+import { attach as attachKnex } from '../../src/orm/knex/index.js'
+import { attach as attachSequelize } from '../../src/orm/sequelize/index.js'
+import { attach as attachTypeorm } from '../../src/orm/typeorm/index.js'
+import { portOf } from '../support/database.js'
+import { describeEachEngine, inSession, newId, REPLICA, WHERE } from './servers.js'
+
+const NO_REPLICATION = "keepRouting needs Sequelize's or TypeORM's option replication"
+
+describeEachEngine('keepRouting', servers => {
+  const { engine } = servers
+  const options = (more: object = {}) => servers.options({ replicas: undefined, keepRouting: true, ...more })
+  const loginOf = (node?: string) => ({ ...servers.login(node), username: servers.login().user })
+
+  function newSequelize(config: object = { replication: { write: loginOf(), read: [loginOf(REPLICA)] } }): Sequelize {
+    const orm = new Sequelize({ dialect: engine, logging: false, pool: { max: 2 }, ...config })
+    onTestFinished(() => orm.close())
+    return orm
+  }
+
+  function newDataSource(config: object = { replication: { master: loginOf(), slaves: [loginOf(REPLICA)] } }): DataSource {
+    const orm = new DataSource({ type: engine, ...config })
+    onTestFinished(async () => void (orm.isInitialized && (await orm.destroy())))
+    return orm
+  }
+
+  const select = (orm: DataSource) => orm.createQueryBuilder().select('node').from('here', 'here').getRawMany()
+
+  test('it is refused without replication, and the ORM keeps its pool', async () => {
+    const withReplicas = servers.options({ keepRouting: true })
+    const sequelize = newSequelize(loginOf())
+    const builder = knex({ client: engine === 'mysql' ? 'mysql2' : 'pg', connection: servers.login() })
+    onTestFinished(() => builder.destroy())
+
+    await expect(attachSequelize(sequelize, withReplicas)).rejects.toThrow(NO_REPLICATION)
+    await expect(attachTypeorm(newDataSource(loginOf()), withReplicas)).rejects.toThrow(NO_REPLICATION)
+    await expect(attachKnex(builder, withReplicas)).rejects.toThrow(NO_REPLICATION)
+    await expect(attachSequelize(sequelize, options({ keepRouting: 'yes' }))).rejects.toThrow(/keepRouting must be/)
+
+    expect(await sequelize.query(WHERE, { type: QueryTypes.SELECT })).toEqual([{ node: 'primary' }])
+  })
+
+  test('it is refused if the read pool has another user', async () => {
+    const orm = newSequelize({ replication: { write: loginOf(), read: [{ ...loginOf(REPLICA), username: 'reader' }] } })
+
+    await expect(attachSequelize(orm, options())).rejects.toThrow('Give all servers the same user')
+  })
+
+  test("Sequelize's reads beside their own transactions cannot exhaust the pools", async () => {
+    const orm = newSequelize()
+    const db = await attachSequelize(orm, options())
+    const read = () => orm.query(WHERE, { type: QueryTypes.SELECT })
+    const order = () => orm.query(`INSERT INTO notes VALUES (${newId()})`).then(() => orm.transaction(read))
+
+    const answers = await Promise.all(Array.from({ length: 6 }, () => inSession(db, order)))
+
+    expect(answers.flat()).toEqual(Array(6).fill({ node: 'primary' }))
+  })
+
+  describe('TypeORM', () => {
+    test('a query builder reads from the replica and a raw query from the primary, also after a reconnect', async () => {
+      const orm = newDataSource()
+      await attachTypeorm(orm, options())
+
+      for (let round = 0; round < 2; round++) {
+        await orm.initialize()
+        await expect.poll(() => select(orm)).toEqual([{ node: 'replica' }])
+        expect(await orm.query(WHERE)).toEqual([{ node: 'primary' }])
+        await orm.destroy()
+      }
+
+      await expect(attachTypeorm(orm, options({ keepRouting: false }))).rejects.toThrow('keepRouting must stay as it was')
+    })
+
+    test("each pool's listeners hear its own servers, and nothing is logged", async () => {
+      const orm = await newDataSource().initialize()
+      const { master, slaves, poolCluster } = orm.driver as never as Record<string, never>
+      const pools = engine === 'mysql' ? ['MASTER', 'SLAVE0'].map(name => poolCluster._nodes[name].pool) : [master, slaves[0]]
+      const heard = pools.map(pool => {
+        const ports = new Set()
+        pool.on(engine === 'mysql' ? 'connection' : 'connect', client => ports.add(client.port ?? client.config.port))
+        return ports
+      })
+
+      const log: string[] = []
+      await attachTypeorm(orm, options({ logger: { warn: (line: string) => log.push(line) } }))
+      await expect.poll(() => select(orm)).toEqual([{ node: 'replica' }])
+
+      expect(heard).toEqual(['primary', REPLICA].map(node => new Set([portOf(servers.cluster.url(node))])))
+      expect(log.filter(line => line.includes('replication'))).toEqual([])
+    })
+  })
+})

@@ -1,0 +1,162 @@
+/** `db.primary.pool` and `db.replica.pool` in real requests. The replica is paused throughout, and lacks a commit. */
+import { beforeAll, describe, expect, test } from 'vitest'
+import { collect } from '../support/failover.js'
+import { afterChecks } from '../support/replicas.js'
+import { until } from '../support/until.js'
+import { describeRule, newId, REPLICA } from './table/index.js'
+import type { RequestOptions } from './table/site.js'
+import { openShop, openShops, type Path, type Shop, type Side } from './two-pools/shops.js'
+
+const POST = { method: 'POST' }
+const insert = () => `INSERT INTO notes VALUES (${newId()})`
+
+interface Stage extends Path {
+  /** Resolves to the node that serves a read through this pool. */
+  read(side: Side, comment?: string): Promise<string | undefined>
+  /** Runs `work` as one request of the stage's browser. */
+  request<T>(work: () => Promise<T>, options?: RequestOptions): Promise<T>
+  readonly cookies: Map<string, string>
+}
+
+describeRule('two pools keep their routing', {}, servers => {
+  const where = `SELECT port FROM ${servers.here}`
+  let shops: Shop[]
+  let withoutTokens: Shop[]
+
+  beforeAll(async () => {
+    shops = await openShops(servers)
+    withoutTokens = await Promise.all(['latest', 'commit-wait'].map(guarantee => openShop(servers, { guarantee })))
+
+    for (const path of shops.flatMap(({ paths }) => paths)) {
+      await until(async () => (await stageOf(path).read('replica')) === REPLICA, `the replica serves ${path.name}`)
+    }
+    await servers.cluster.pause(REPLICA)
+    await withoutTokens[1].paths[0].send('primary', insert())
+    return () => Promise.all([...shops, ...withoutTokens].map(shop => shop.close()))
+  })
+
+  function stageOf(path: Path): Stage {
+    const cookies = new Map<string, string>()
+    return {
+      ...path,
+      cookies,
+      read: async (side, comment = '') => servers.nodeAt((await path.send(side, comment + where))[0].port),
+      request: (work, options = {}) => path.site.request(cookies, work, options),
+    }
+  }
+
+  /** Runs `story` for a new visitor on each path, and compares what it returns. */
+  async function expectOf(story: (stage: Stage) => Promise<unknown>, expected: unknown, chosen = shops) {
+    for (const path of chosen.flatMap(({ paths }) => paths)) {
+      const { result } = await afterChecks(() => story(stageOf(path)))
+      expect.soft(result, path.name).toEqual(expected)
+    }
+  }
+
+  const inPost = (story: (stage: Stage) => Promise<unknown>) => (stage: Stage) => stage.request(() => story(stage), POST)
+
+  describe('the primary pool', () => {
+    test('reads from the primary in every request and mode, with a reason of its own', async () => {
+      async function story({ db, read, request }: Stage) {
+        using reads = collect('tidemark:read')
+        const onPrimary = () => read('primary')
+        const nodes = [
+          await onPrimary(),
+          await request(onPrimary),
+          await request(onPrimary, POST),
+          await db.withOptions({ guarantee: 'eventual' }, onPrimary),
+          await read('primary', '/* tidemark: replica */ '),
+        ]
+        return [new Set(nodes), new Set(reads.messages.map(({ reason }) => reason))]
+      }
+
+      await expectOf(story, [new Set(['primary']), new Set(['primary-pool'])], [...shops, ...withoutTokens])
+      expect(shops.flatMap(({ db }) => db.reasons()).filter(({ reason }) => reason === 'primary-pool')).toEqual([])
+    })
+
+    test('gives no token for a read, and moves no later read', async () => {
+      async function story({ read, request }: Stage) {
+        const readBoth = async () => [await read('primary'), await read('replica')]
+        return [await request(readBoth), await request(readBoth, POST), await request(() => read('replica'))]
+      }
+      await expectOf(story, [['primary', REPLICA], ['primary', REPLICA], REPLICA])
+    })
+
+    test('gives a token for a write, which moves only the reads of its author', async () => {
+      async function story(stage: Stage) {
+        const { send, read, request } = stage
+        const onReplica = () => read('replica')
+        const atOnce = await request(() => send('primary', insert()).then(onReplica), POST)
+        const later = [await request(onReplica), await request(onReplica, POST)]
+        return [atOnce, ...later, await stageOf(stage).request(onReplica)]
+      }
+      await expectOf(story, ['primary', 'primary', 'primary', REPLICA])
+    })
+  })
+
+  describe('the replica pool', () => {
+    test('reads from the replica in a GET, in a POST and outside a session', async () => {
+      async function story({ read, request }: Stage) {
+        const onReplica = () => read('replica')
+        return [await request(onReplica), await request(onReplica, POST), await onReplica()]
+      }
+      await expectOf(story, [REPLICA, REPLICA, REPLICA])
+    })
+
+    test('keeps the precaution for a client without a token', async () => {
+      const bearer = { ...POST, headers: { authorization: 'Bearer ann' } }
+      await expectOf(({ read, request }) => request(() => read('replica'), bearer), 'primary')
+    })
+
+    test('never weakens latest', async () => {
+      async function story({ db, read }: Stage) {
+        const inCall = await db.withOptions({ guarantee: 'latest' }, () => read('replica'))
+        const inSession = await db.session(undefined, { guarantee: 'latest' }).run(() => read('replica'))
+        db.currentSession!.setGuarantee('latest')
+        return [inCall, inSession, await read('replica')]
+      }
+      await expectOf(inPost(story), ['primary', 'primary', 'primary'])
+    })
+
+    test('never weakens a mode without tokens, in a request or outside', async () => {
+      async function story({ read, request }: Stage) {
+        return [await request(() => read('replica'), POST), await read('replica')]
+      }
+      await expectOf(story, ['primary', 'primary'], withoutTokens)
+    })
+
+    test("never weakens a hint, background work or a login store's write-back", async () => {
+      async function story({ db, read }: Stage) {
+        const hinted = await read('replica', '/* tidemark: primary */ ')
+        const inBackground = await db.background.run(() => read('replica'))
+        db.currentSession!.needs.beginWriteBack()
+        return [hinted, inBackground, await read('replica')]
+      }
+      await expectOf(inPost(story), ['primary', 'primary', 'primary'])
+    })
+
+    test('never weakens monotonic reads', async () => {
+      async function story({ db, read }: Stage) {
+        db.currentSession!.setGuarantee('monotonic-reads')
+        return [await read('replica'), await read('primary'), await read('replica')]
+      }
+      await expectOf(inPost(story), [REPLICA, 'primary', 'primary'])
+    })
+
+    test('refuses a write, also where its reads run on the primary', async () => {
+      const id = newId()
+      async function story({ db, send }: Stage) {
+        const write = () => send('replica', `INSERT INTO notes VALUES (${id})`).catch(error => (error.cause ?? error).message)
+        return [await write(), await db.background.run(write)]
+      }
+
+      const refusal = expect.stringContaining('Send it through db.primary.pool')
+      await expectOf(inPost(story), [refusal, refusal])
+      expect(await shops[0].paths[0].send('primary', `SELECT id FROM notes WHERE id = ${id}`)).toEqual([])
+    })
+  })
+
+  test('none of this is logged as a problem', () => {
+    expect(shops.flatMap(({ log }) => log).filter(line => /replication|deferBegin|without a session/.test(line))).toEqual([])
+  })
+})

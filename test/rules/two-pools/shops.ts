@@ -1,0 +1,123 @@
+/** Applications that have a write pool and a read pool, and the ways in which they send a statement through each. */
+import { sql as drizzleSql } from 'drizzle-orm'
+import { drizzle as drizzleOnMysql } from 'drizzle-orm/mysql2'
+import { drizzle as drizzleOnPostgres } from 'drizzle-orm/node-postgres'
+import { QueryTypes, Sequelize } from 'sequelize'
+import { DataSource } from 'typeorm'
+import { tidemark as onMysql } from '../../../src/engines/mysql/index.js'
+import { tidemark as onPostgres, type Tidemark } from '../../../src/engines/postgres/index.js'
+import { attach as attachSequelize } from '../../../src/orm/sequelize/index.js'
+import { attach as attachTypeorm } from '../../../src/orm/typeorm/index.js'
+import { NEVER_STUCK, SECRET } from '../../support/database.js'
+import { PATIENCE_MS } from '../../support/patience.js'
+import { type Client, DRIVERS, type Row } from '../table/drivers.js'
+import { REPLICA, type Servers } from '../table/servers.js'
+import { Site } from '../table/site.js'
+
+export type Side = 'primary' | 'replica'
+type Send = (side: Side, sql: string) => Promise<Row[]>
+
+export interface Path {
+  readonly name: string
+  readonly db: Tidemark
+  readonly site: Site
+  readonly send: Send
+}
+
+export interface Shop {
+  readonly db: Tidemark
+  readonly paths: readonly Path[]
+  readonly log: readonly string[]
+  close(): Promise<unknown>
+}
+
+interface Opened {
+  readonly db: Tidemark
+  readonly senders: Record<string, Send>
+  close(): Promise<unknown>
+}
+
+let lastShop = 0
+
+/** Opens one application on the driver's pools, and one for each ORM that has `replication`. */
+export function openShops(servers: Servers, options: object = {}): Promise<Shop[]> {
+  return Promise.all([withPools, withSequelize, withTypeorm].map(open => openShop(servers, options, open)))
+}
+
+export async function openShop(servers: Servers, options: object = {}, open = withPools): Promise<Shop> {
+  const log: string[] = []
+  const patient = { ...NEVER_STUCK, pollTimeoutMs: PATIENCE_MS, connectTimeoutMs: PATIENCE_MS, idleAfterMs: 120_000 }
+  const common = { ...patient, name: `shop-${++lastShop}`, secret: SECRET, logger: { warn: (line: string) => log.push(line) } }
+
+  const { db, senders, close } = await open(servers, { ...common, ...options })
+  const site = await Site.open(db, undefined)
+  const paths = Object.entries(senders).map(([name, send]) => ({ name, db, site, send }))
+  return { db, paths, log, close: () => Promise.all([site.close(), close()]) }
+}
+
+async function withPools({ engine, url }: Servers, options: object): Promise<Opened> {
+  const open = (engine === 'mysql' ? onMysql : onPostgres) as typeof onPostgres
+  const db = await open({ primary: url('primary'), replicas: url(REPLICA), ...options })
+  const driver = DRIVERS[engine]
+  const drizzle = (engine === 'mysql' ? drizzleOnMysql : drizzleOnPostgres) as typeof drizzleOnPostgres
+  const orms = { primary: drizzle({ client: db.primary.pool }), replica: drizzle({ client: db.replica.pool }) }
+
+  async function withClient(side: Side, work: (client: Client) => Promise<Row[]>) {
+    const client = await driver.checkOut(db[side].pool)
+    return work(client).finally(client.release)
+  }
+
+  const inTransaction = (side: Side, begin: string, sql: string) =>
+    withClient(side, async client => {
+      await client.query(begin)
+      return client.query(sql).finally(() => client.query('COMMIT'))
+    })
+
+  const senders: Record<string, Send> = {
+    'pool.query': (side, sql) => driver.query(db[side].pool, sql),
+    client: (side, sql) => withClient(side, client => client.query(sql)),
+    cursor: (side, sql) => withClient(side, client => client.stream(sql)),
+    Drizzle: (side, sql) => orms[side].execute(drizzleSql.raw(sql)).then(driver.rowsIn),
+    'read-only transaction'(side, sql) {
+      const isWrite = side === 'primary' && sql.startsWith('INSERT')
+      return inTransaction(side, isWrite ? 'BEGIN' : 'START TRANSACTION READ ONLY', sql)
+    },
+  }
+  if (engine === 'postgres') senders['plain transaction'] = (side, sql) => inTransaction(side, 'BEGIN', sql)
+
+  return { db, senders, close: () => db.close() }
+}
+
+async function withSequelize({ engine, url }: Servers, options: object): Promise<Opened> {
+  const addressOf = (node: string) => {
+    const { hostname, port, username, password, pathname } = new URL(url(node))
+    return { host: hostname, port, username, password: decodeURIComponent(password), database: pathname.slice(1) }
+  }
+  const replication = { write: addressOf('primary'), read: [addressOf(REPLICA)] }
+  const orm = new Sequelize({ dialect: engine, logging: false, replication })
+  const db = await attachSequelize<Tidemark>(orm, { ...options, keepRouting: true })
+
+  function query(side: Side, sql: string, more: object = {}): Promise<Row[]> {
+    const type = side === 'primary' && sql.startsWith('INSERT') ? QueryTypes.RAW : QueryTypes.SELECT
+    return orm.query(sql, { type, useMaster: side === 'primary', ...more }) as Promise<Row[]>
+  }
+
+  const senders: Record<string, Send> = {
+    Sequelize: query,
+    "Sequelize's transaction": (side, sql) =>
+      orm.transaction({ readOnly: side === 'replica' }, transaction => query(side, sql, { transaction })),
+  }
+  return { db, senders, close: () => orm.close() }
+}
+
+async function withTypeorm({ engine, url }: Servers, options: object): Promise<Opened> {
+  const orm = new DataSource({ type: engine, replication: { master: { url: url('primary') }, slaves: [{ url: url(REPLICA) }] } })
+  const db = await attachTypeorm<Tidemark>(orm, { ...options, keepRouting: true })
+  await orm.initialize()
+
+  function query(side: Side, sql: string): Promise<Row[]> {
+    const runner = orm.createQueryRunner(side === 'primary' ? 'master' : 'slave')
+    return runner.query(sql).finally(() => runner.release())
+  }
+  return { db, senders: { TypeORM: query }, close: () => orm.destroy() }
+}
