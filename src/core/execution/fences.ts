@@ -67,12 +67,24 @@ export class Fences<L extends Lease, N extends EngineNode<L>> {
     return checksStore ? this.of(session, undefined, signal, true) : this.#preparedFence(session, undefined, signal, true)
   }
 
-  #preparedFence(session: Session, scopes: readonly ScopeId[] | undefined, signal: AbortSignal | undefined, onPrimary: boolean) {
-    const { lostWriteDetector } = this.#context
-    // Only once. A position that cannot be judged after that is not waited for again.
+  #preparedFence(
+    session: Session,
+    scopes: readonly ScopeId[] | undefined,
+    signal: AbortSignal | undefined,
+    onPrimary: boolean,
+  ): Fence | Promise<Fence> {
+    const { cluster, lostWriteDetector } = this.#context
+    const { lineage } = cluster
+
     const preparing = onPrimary ? lostWriteDetector.prepareOnPrimary(session) : lostWriteDetector.prepare(session)
     if (preparing === undefined) return this.#fenceNow(session, scopes, signal)
-    return preparing.then(() => this.#fenceNow(session, scopes, signal))
+
+    // Only once per timeline. A position that cannot be judged after that is not waited for again.
+    return preparing.then(() =>
+      cluster.lineage === lineage
+        ? this.#fenceNow(session, scopes, signal)
+        : this.#preparedFence(session, scopes, signal, onPrimary),
+    )
   }
 
   /**

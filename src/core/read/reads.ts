@@ -60,7 +60,11 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
   read<R>(read: Read<L, R>, cached?: CacheEntry, reading = new Reading(this.#parts, read, cached)): Promise<R> {
     const { options, send, attempt } = read
     const chooseAgain = () => this.read(read, cached, reading)
-    const accept = (answer: ReadAnswer<R>) => (reading.accept(answer) === undefined ? chooseAgain() : answer.result)
+    const accept = (answer: ReadAnswer<R>): R | Promise<R> => {
+      const verdict = reading.untilVerdict(answer)
+      if (verdict !== undefined) return verdict.then(() => accept(answer))
+      return reading.accept(answer) === undefined ? chooseAgain() : answer.result
+    }
     const fail = (error: unknown) => {
       try {
         reading.fail(error)

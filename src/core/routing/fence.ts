@@ -83,6 +83,11 @@ export function entriesOf(at: FencePosition): readonly PositionEntry[] {
   return at.others === undefined ? [first] : [first, ...at.others.entries]
 }
 
+/** The position that the fence names, if any. */
+export function positionOf(fence: Fence): Position | undefined {
+  return fence.kind === 'at' ? Position.of(entriesOf(fence)) : fence.kind === 'none' ? undefined : fence.position
+}
+
 /** `position`, which must not be zero, in the form that fences have. */
 export function splitPosition(position: Position): FencePosition {
   const first = position.entries[0]!

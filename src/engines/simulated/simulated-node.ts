@@ -217,6 +217,11 @@ export class SimulatedNode implements EngineNode<SimulatedLease> {
     }
   }
 
+  /** @internal */
+  get connectTimeoutMs(): number {
+    return this.#options.connectTimeoutMs
+  }
+
   /**
    * Resolves to the older timelines that the timeline `timelineId` continues. Resolves to `undefined` if the server is on
    * another timeline, or does not answer in time. Never rejects.

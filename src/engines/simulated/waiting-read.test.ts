@@ -1,31 +1,84 @@
-/** A read that waits for a replica while that replica is promoted. It runs in virtual time, because the history has a deadline. */
+/** Reads that a promotion overtakes. They run in virtual time, because the history has a deadline. */
 import { expect, test } from 'vitest'
 import { simulatedWorld } from '../../../test/engines/simulated-world.js'
 import { primary } from '../../core/routing/primary.js'
+import { replica } from '../../core/routing/replica.js'
 import { wait } from '../../core/routing/wait.js'
 import { SimulatedCluster } from './cluster.js'
 import { simulatedDatabase } from './simulated-database.js'
 
-test.each([
-  { fate: 'has survived', isLost: false },
-  { fate: 'is lost', isLost: true },
-])('a read that waits through a promotion is served, and knows that its write $fate', async ({ isLost }) => {
-  const { cluster, simulation, during, pass } = simulatedWorld(simulation => new SimulatedCluster(simulation))
-  const own = { from: 'web', clock: simulation.clock('web'), secret: 'a secret for simulated tokens', logger: { warn() {} } }
-  const db = await during(() => simulatedDatabase(cluster, { ...own, nodes: [{ id: 'a' }, { id: 'b' }], lostWrites: 'error' }))
+const LOGIN_MS = 4_000
+
+/** An author has written a note, which the replica `b` has not applied. */
+async function afterWrite(config: object, { isLost = false } = {}) {
+  const world = simulatedWorld(simulation => new SimulatedCluster(simulation))
+  const { cluster, simulation, during, pass } = world
+  const clock = simulation.clock('web')
+  const own = { from: 'web', clock, secret: 'a secret for simulated tokens', logger: { warn() {} }, connectTimeoutMs: LOGIN_MS }
+  const db = await during(() => simulatedDatabase(cluster, { ...own, nodes: [{ id: 'a' }, { id: 'b' }], ...config }))
 
   cluster.pauseReplay('b')
   if (isLost) cluster.cut('a', 'b')
   const author = db.session()
   await during(() => author.write([['note', 'saved']]))
 
-  const reading = author.read(['note'], { ladder: [wait({ budgetMs: 10_000 }), primary()] })
-  await pass(100)
-  cluster.crash('a')
-  await pass(3_000)
-  cluster.promote('b')
+  async function failOver(): Promise<void> {
+    await pass(100)
+    cluster.crash('a')
+    await pass(3_000)
+    cluster.promote('b')
+  }
 
-  const [row] = await during(() => reading)
-  expect(row?.value).toBe(isLost ? null : 'saved')
-  expect(author.lastOutcome).toMatchObject({ node: 'b', possiblyLost: isLost })
+  async function readThroughPromotion() {
+    const reading = author.read(['note'], { ladder: [replica(), wait({ budgetMs: 10_000 }), primary()] })
+    await failOver()
+    return during(() => reading)
+  }
+
+  return { ...world, clock, db, author, failOver, readThroughPromotion }
+}
+
+const GUARANTEES = ['read-your-writes', 'latest', 'commit-wait']
+
+test.each(GUARANTEES)('with %s, a read that waits through a promotion finds a surviving write', async guarantee => {
+  const { author, readThroughPromotion } = await afterWrite({ guarantee, lostWrites: 'error' })
+
+  expect(await readThroughPromotion()).toMatchObject([{ value: 'saved' }])
+  expect(author.lastOutcome).toMatchObject({ node: 'b', possiblyLost: false })
+})
+
+test.each(GUARANTEES)('with %s, such a read reports a lost write, and the next one does not', async guarantee => {
+  const { author, during, readThroughPromotion } = await afterWrite({ guarantee }, { isLost: true })
+
+  expect(await readThroughPromotion()).toMatchObject([{ value: null }])
+  expect(author.lastOutcome).toMatchObject({ node: 'b', possiblyLost: true })
+  await during(() => author.read(['note']))
+  expect(author.lastOutcome?.possiblyLost).toBe(false)
+})
+
+test("with lostWrites: 'error', that report is the read's error", async () => {
+  const { readThroughPromotion } = await afterWrite({ lostWrites: 'error' }, { isLost: true })
+
+  await expect(readThroughPromotion()).rejects.toMatchObject({ name: 'LostWriteError', verdict: 'possibly-lost' })
+})
+
+test('a server that never sends its history holds only the reads that need it, and for one login', async () => {
+  const { db, author, clock, during, pass, failOver } = await afterWrite({})
+  db.core.executor.context.engine.history = (_node, _timelineId, timeoutMs) =>
+    new Promise(resolve => clock.setTimer(() => resolve(undefined), timeoutMs))
+
+  await failOver()
+  while (db.core.cluster.primary?.id !== 'b') await pass(50)
+
+  const startedAt = clock.now()
+  const timed = (read: Promise<unknown>) => Promise.allSettled([read]).then(() => clock.now() - startedAt)
+  const impatient = new AbortController()
+  clock.setTimer(() => impatient.abort(), 200)
+  const reads = [db.session().read(['note']), author.read(['note'], { signal: impatient.signal }), author.read(['note'])]
+  const [visitorMs, abortedMs, authorMs] = await during(() => Promise.all(reads.map(timed)))
+
+  expect(Math.max(visitorMs!, abortedMs!)).toBeLessThan(300)
+  expect(authorMs).toBeGreaterThan(LOGIN_MS - 100)
+  expect(authorMs).toBeLessThan(LOGIN_MS + 100)
+  expect(author.lastOutcome?.possiblyLost).toBe(true)
 })

@@ -78,6 +78,10 @@ export class ProxyNode implements EngineNode<SocketLease> {
     this.balanced = spec.balanced ? new Balanced({ ...parts, cluster, node: this.node, dial: () => this.dial() }) : undefined
   }
 
+  get connectTimeoutMs(): number {
+    return this.own.connectTimeoutMs
+  }
+
   /** Whether {@link own} leads to another database than the URLs' one. */
   get isInRefuge(): boolean {
     return this.own.spec !== this.spec

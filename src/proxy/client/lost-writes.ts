@@ -4,6 +4,7 @@
  * The core finds such a write when it routes a read. A read with an obstacle goes to the primary without the core, as many do
  * right after a failover, while the catalog is being checked. The primary lacks the write too, so those reads are checked here.
  */
+import { untilAborted } from '../../core/support/until-aborted.js'
 import * as wire from '../wire/index.js'
 import type { Client } from './client.js'
 import { readsNoTable } from './obstacle.js'
@@ -30,11 +31,13 @@ export function mayMissLostWrite(request: Request, client: Client): boolean {
 }
 
 /** The primary's position replaces a lost write in the token, so that the warning comes once. */
-export async function warnOfLostWrite({ context, tokens, output }: Client): Promise<void> {
+export async function warnOfLostWrite({ context, tokens, output }: Client, signal: AbortSignal): Promise<void> {
   const { executor } = context.database
   const session = tokens.session!
-  const fence = await executor.fenceOnPrimary(session)
-  if (fence.kind !== 'possibly-lost') return
+  const fence = await untilAborted(executor.fenceOnPrimary(session), signal).catch(error => {
+    if (!signal.aborted) throw error
+  })
+  if (fence?.kind !== 'possibly-lost') return
 
   const { doubts } = session.causal
   const position = await executor.latestPosition()

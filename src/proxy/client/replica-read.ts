@@ -62,6 +62,7 @@ export class ReplicaRead {
   #primaryRetry: PrimaryRetry | undefined
   /** Whether a replica has refused the request because it writes. */
   #writes = false
+  #awaitsVerdict = false
 
   /** `onEnd` is called once, and never before {@link start} has returned. It must not throw. */
   constructor(client: Client, request: Request, needs: Needs, onEnd: (end: ReadEnd) => void) {
@@ -120,6 +121,7 @@ export class ReplicaRead {
   }
 
   onAnswer(answer: ReplicaAnswer): void {
+    if (this.#awaitsVerdict) return
     try {
       if (answer.isHeld) this.#handleAnswer(answer)
       else this.#finish(answer)
@@ -169,6 +171,7 @@ export class ReplicaRead {
   async #decline({ form }: Pass<Ticket>): Promise<void> {
     // This position includes every write of the tokens that is not lost.
     const captured = await (form === 'settling' ? this.client.context.database.executor.latestPosition() : undefined)
+    await this.#reading.untilVerdict(NOT_SERVED)
     this.#onAnswered = this.#reading.time()
     this.#accept({ result: undefined, captured })
   }
@@ -234,7 +237,27 @@ export class ReplicaRead {
     else if (answer.isCutShort) {
       this.#failure = 'its portal may stay open'
       this.#fail(new Reroute('needs-primary', undefined, 'not-understood'))
-    } else this.#accept({ result: answer, checked: this.#checked })
+    } else this.#acceptAfterVerdict(answer)
+  }
+
+  /** After a wait the answer is handled again, because more of it may have arrived, or its connection may have closed. */
+  #acceptAfterVerdict(answer: ReplicaAnswer): void {
+    const read = { result: answer, checked: this.#checked }
+    const verdict = this.#reading.untilVerdict(read)
+    if (verdict === undefined) {
+      this.#accept(read)
+      return
+    }
+
+    const setWaiting = (isWaiting: boolean) => {
+      this.#awaitsVerdict = isWaiting
+      answer.connection.setPaused(isWaiting)
+    }
+    setWaiting(true)
+    void verdict.then(() => {
+      setWaiting(false)
+      this.onAnswer(answer)
+    })
   }
 
   #fail(error: unknown): void {

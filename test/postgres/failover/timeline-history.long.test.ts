@@ -105,14 +105,14 @@ test('after one promotion and after two, every source is correct, as far as its 
   expect(second).toEqual({
     timeline: 2,
     ancestors: parseTimelineHistory(await written('replica-1', 2)),
-    source: 'replication-protocol',
+    source: 'history-file',
   })
   expect(second!.ancestors).toMatchObject([{ timeline: 1, exact: true }])
   const left = ancestor(second, 1).includedUpTo
   expect(kept).toBeLessThanOrEqual(left)
   expect(lost).toBeGreaterThan(left)
-  expect(await read('replica-1', 'streams', 2)).toEqual(second)
-  expect(await read('replica-1', 'reads_files', 2)).toEqual({ ...second, source: 'history-file' })
+  expect(await read('replica-1', 'streams', 2)).toEqual({ ...second, source: 'replication-protocol' })
+  expect(await read('replica-1', 'reads_files', 2)).toEqual(second)
   expect(await read('replica-1', 'nothing', 2)).toBeUndefined()
   // Not the server's present timeline.
   for (const user of ['postgres', 'reads_files', 'watches']) expect(await read('replica-1', user, 3)).toBeUndefined()
@@ -127,7 +127,7 @@ test('after one promotion and after two, every source is correct, as far as its 
   const onSecond = await write('replica-1')
   await cluster.caughtUp('replica-2')
   // A standby gives the same information, to a role with the right to ask.
-  expect(await read('replica-2', 'streams', 2)).toEqual(second)
+  expect(await read('replica-2', 'streams', 2)).toEqual({ ...second, source: 'replication-protocol' })
   expect(await read('replica-2', 'watches', 2)).toBeUndefined()
   await cluster.kill('replica-1')
   await promoteLater('replica-2')
@@ -136,7 +136,7 @@ test('after one promotion and after two, every source is correct, as far as its 
   expect(third).toEqual({
     timeline: 3,
     ancestors: parseTimelineHistory(await written('replica-2', 3)),
-    source: 'replication-protocol',
+    source: 'history-file',
   })
   expect(third!.ancestors).toMatchObject([ancestor(second, 1), { timeline: 2, exact: true }])
   expect(onSecond).toBeLessThanOrEqual(ancestor(third, 2).includedUpTo)
@@ -223,5 +223,5 @@ test('a server that accepts and never answers: no answer, in time, and the conne
   expect(await read('replica-1', 'postgres', 2, 300)).toBeUndefined()
   // Control: it was the silence.
   await cluster.thaw('replica-1')
-  expect(await read('replica-1', 'postgres', 2)).toMatchObject({ source: 'replication-protocol' })
+  expect(await read('replica-1', 'postgres', 2)).toMatchObject({ source: 'history-file' })
 })
