@@ -1,13 +1,19 @@
 /** The example with logins in the database: two processes of it, on replicas that are 300 ms behind. */
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
+import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
+import type { AddressInfo } from 'node:net'
 import { dirname, join } from 'node:path'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import loginStore from 'connect-pg-simple'
+import express from 'express'
+import login from 'express-session'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { createApp } from '../../examples/express-session.js'
+import { readYourWrites } from '../../src/http/express.js'
 import type { Events } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { configOf, until } from '../support/database.js'
+import { configOf, openWaiting, SECRET, until } from '../support/database.js'
 import { Browser } from './browser.js'
 
 interface Page {
@@ -65,6 +71,41 @@ test('who has just logged in, or out, is so at the next request, in any process'
   })
   expect(pages).toEqual(Array.from({ length: 5 }, () => ['ann', null]).flat())
   expect(warnings).toEqual([])
+})
+
+test("the manual's usual setup logs no warning, offloads the page, and ends a revoked login at once", async () => {
+  const warnings: string[] = []
+  await using db = await openWaiting(cluster, { name: 'usual', logger: { warn: line => warnings.push(line) } })
+  const store = new (loginStore(login))({ pool: db.pool, disableTouch: true, pruneSessionInterval: false })
+  const server = express()
+    .use(login({ store, secret: SECRET, resave: false, saveUninitialized: false }))
+    .use(readYourWrites(db, { user: req => req.session.user }))
+    .post('/', (req, res) => {
+      req.session.user = 'grace'
+      res.end()
+    })
+    .get('/', async (req, res) => {
+      await db.pool.query('select from photos')
+      res.json({ user: req.session.user ?? null, node: db.currentSession?.lastOutcome?.node })
+    })
+    .listen(0, '127.0.0.1')
+  onTestFinished(() => void server.close().closeAllConnections())
+  await once(server, 'listening')
+
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/`
+  const { headers } = await fetch(url, { method: 'POST' })
+  const cookie = headers
+    .getSetCookie()
+    .map(each => each.split(';')[0])
+    .join('; ')
+  const page = async () => (await fetch(url, { headers: { cookie } })).json()
+  await expect.poll(page).toEqual({ user: 'grace', node: expect.stringMatching(/^replica/) })
+  expect(warnings.filter(line => /session|token/.test(line))).toEqual([])
+
+  for (const name of cluster.replicas) await cluster.pause(name)
+  onTestFinished(async () => void (await Promise.all(cluster.replicas.map(name => cluster.resume(name)))))
+  await cluster.query('primary', "delete from session where sess->>'user' = 'grace'")
+  expect(await page()).toMatchObject({ user: null })
 })
 
 test('pages of a logged-in user, and the login itself, are read from replicas, also without a primary', async () => {
