@@ -198,3 +198,15 @@ describe("without a primary, the token store's floor", () => {
     expect(session.fork().history.uncertain).toBe(true)
   })
 })
+
+test("a fork that is identified keeps its origin's write", async () => {
+  const { db, token, during, read } = await afterTwoWrites()
+  const anonymous = db.session(token)
+  await during(() => anonymous.write([['k', 'own']]))
+
+  const forks = [anonymous.fork(), anonymous.fork().fork()]
+  for (const fork of forks) {
+    await fork.identify('ann')
+    expect(await read(fork)).toBe('own from a, read-your-writes')
+  }
+})
