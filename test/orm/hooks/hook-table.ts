@@ -21,6 +21,8 @@ export interface Hook<Orm> {
   readonly before?: Verdict
   /** `undefined`: the hook cannot be added after `attach()`. */
   readonly after?: Verdict
+  /** Whether `habits.ts` runs on this hook too. */
+  readonly habits?: boolean
   config?(use: Use): object
   add?(orm: Orm, use: Use): unknown
 }

@@ -2,8 +2,12 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { describeEachEngine, expectOnReplica, inSession, type Servers } from '../servers.js'
+import { testHabits } from './habits.js'
 import type { Hook, HookTable, Use, Verdict } from './hook-table.js'
+import { testKnexEvents } from './knex-events.js'
 import { knexHooks } from './knex-hooks.js'
+import { testLostWrite } from './lost-write.js'
+import { poolHooks } from './pool-hooks.js'
 import { sequelizeHooks } from './sequelize-hooks.js'
 import { typeormHooks } from './typeorm-hooks.js'
 
@@ -81,10 +85,16 @@ function testHooks<Orm>(servers: Servers, table: HookTable<Orm>): void {
     expect(use).toHaveBeenCalled()
     expect(lines).toEqual([])
   })
+
+  describe('habits', () => testHabits(servers, table))
 }
 
 describeEachEngine('hooks', servers => {
   describe('Knex', () => testHooks(servers, knexHooks(servers)))
+  describe("Knex's events", () => testKnexEvents(servers, knexHooks(servers)))
   describe('Sequelize', () => testHooks(servers, sequelizeHooks(servers)))
   describe('TypeORM', () => testHooks(servers, typeormHooks(servers)))
+  describe('db.pool habits', () => testHabits(servers, poolHooks(servers)))
 })
+
+testLostWrite()

@@ -21,8 +21,8 @@ const HOOKS: Hook<Knex>[] = [
   },
   { name: 'option pool.validate', before: 'refused', config: use => ({ pool: { validate: use } }) },
 
-  { ...onPool('createSuccess'), ...always('sets up') },
-  { ...onPool('acquireSuccess'), ...always('sets tenant') },
+  { ...onPool('createSuccess'), ...always('sets up'), habits: true },
+  { ...onPool('acquireSuccess'), ...always('sets tenant'), habits: true },
   ...['createRequest', 'createSuccess', 'acquireRequest', 'acquireSuccess', 'release'].map(event => ({
     ...onPool(event),
     ...always('runs'),
@@ -53,7 +53,8 @@ const OF_POSTGRES: Hook<Knex>[] = [
 export function knexHooks({ engine, login }: Servers): HookTable<Knex> {
   return {
     hooks: engine === 'postgres' ? [...HOOKS, ...OF_POSTGRES] : HOOKS,
-    create: config => knex({ client: engine === 'postgres' ? 'pg' : 'mysql2', connection: login(), ...config }),
+    create: config =>
+      knex({ client: engine === 'postgres' ? 'pg' : 'mysql2', connection: login(), log: { warn() {} }, ...config }),
     attach,
     query: (orm, text) => orm.raw(text).then(result => result.rows ?? result[0]),
     close: orm => orm.destroy(),

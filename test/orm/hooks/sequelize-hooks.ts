@@ -11,8 +11,8 @@ const onHook = (name: string) => ({
 const HOOKS: Hook<Sequelize>[] = [
   { name: 'option pool.validate', before: 'refused', config: use => ({ pool: { validate: use } }) },
 
-  { ...onHook('afterConnect'), ...always('sets up') },
-  { ...onHook('afterPoolAcquire'), ...always('sets tenant') },
+  { ...onHook('afterConnect'), ...always('sets up'), habits: true },
+  { ...onHook('afterPoolAcquire'), ...always('sets tenant'), habits: true },
   {
     name: 'hook beforeQuery',
     ...always('sets tenant'),

@@ -47,8 +47,8 @@ const ofPostgres = (config: () => object): Hook<DataSource>[] => [
     config: use => ({ extra: { verify: (client: Connection, done: () => void) => use(client).then(() => done()) } }),
   },
 
-  { ...onNewConnection('driver.master', 'connect'), ...always('sets up') },
-  { ...onEvent('driver.master', 'acquire'), ...always('sets tenant') },
+  { ...onNewConnection('driver.master', 'connect'), ...always('sets up'), habits: true },
+  { ...onEvent('driver.master', 'acquire'), ...always('sets tenant'), habits: true },
   { ...onEvent('driver.master', 'release'), ...always('runs') },
   { ...onCallback('driver.master.connect'), before: 'logged', after: 'sets tenant' },
 
@@ -57,7 +57,7 @@ const ofPostgres = (config: () => object): Hook<DataSource>[] => [
 ]
 
 const ofMysql = (config: () => object): Hook<DataSource>[] => [
-  { ...onNewConnection('driver.pool', 'connection'), ...always('sets up') },
+  { ...onNewConnection('driver.pool', 'connection'), ...always('sets up'), habits: true },
   { ...onEvent('driver.pool', 'acquire'), ...always('sets tenant') },
   { ...onEvent('driver.pool', 'release'), ...always('runs') },
   { ...onCallback('driver.pool.getConnection'), before: 'logged', after: 'sets tenant' },

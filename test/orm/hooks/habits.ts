@@ -1,0 +1,143 @@
+/** The ways in which applications write a hook that nobody awaits. Each row runs on the plain ORM too. */
+import type { EventEmitter } from 'node:events'
+import { describe, expect, onTestFinished, test } from 'vitest'
+import type { Connection } from '../../../src/orm/attach/orm-engine.js'
+import { expectOnReplica, type Servers } from '../servers.js'
+import type { Hook, HookTable } from './hook-table.js'
+
+type Listener = (connection: Connection) => unknown
+
+/** Far more calls than the pools have connections. A listener that loops stops here. */
+const MAX_CALLS = 100
+const BAD_SETTING = 'SET no_such_setting = 1'
+
+/** The promise API of either driver. */
+function send(connection: Connection, text: string): Promise<unknown> {
+  const { promise } = connection as { promise?(): Connection }
+  return (promise?.call(connection) ?? connection).query(text) as Promise<unknown>
+}
+
+const HANDLING: Record<string, Listener> = {
+  'takes the error in a callback': connection => void connection.query(BAD_SETTING, (error: unknown) => String(error)),
+  'catches the error later in a chain': connection => void send(connection, BAD_SETTING).then(String).catch(String),
+  'awaits and catches the error': async connection => {
+    try {
+      await send(connection, BAD_SETTING)
+    } catch {}
+  },
+}
+
+/** With the plain driver, these end the process. */
+const CARELESS: Record<string, Listener> = {
+  'never looks at the result': connection => void connection.query(BAD_SETTING),
+  'is async and never looks at the result': async connection => void connection.query(BAD_SETTING),
+}
+
+/** Knex only logs what a listener throws, and then runs the query. */
+const CARELESS_IN_KNEX: Record<string, Listener> = {
+  'has a callback without parameters': connection => void connection.query(BAD_SETTING, () => {}),
+  'fails in its second callback': connection => void connection.query('SELECT 1', () => void connection.query(BAD_SETTING)),
+  'returns the promise': connection => send(connection, BAD_SETTING),
+  'throws an error of its own': connection => send(connection, BAD_SETTING).catch(() => Promise.reject(new Error('no tenant'))),
+}
+
+export function testHabits<Orm>(servers: Servers, table: HookTable<Orm>): void {
+  describe.for(table.hooks.filter(hook => hook.habits).map(hook => [hook.name, hook] as const))('%s', ([name, hook]) => {
+    const apps = appsWith(servers, table, hook)
+    if (hook.after === 'sets up') testSetUp(servers, apps)
+    testFailures(servers, apps, name.startsWith('client.pool') ? { ...CARELESS, ...CARELESS_IN_KNEX } : CARELESS)
+  })
+}
+
+type Apps = ReturnType<typeof appsWith>
+
+function appsWith<Orm>(servers: Servers, table: HookTable<Orm>, hook: Hook<Orm>) {
+  async function open(isAttached: boolean) {
+    const orm = await table.create()
+    onTestFinished(async () => void (await table.close(orm)))
+    const db = isAttached ? await table.attach(orm, servers.options()) : undefined
+
+    return {
+      db,
+      query: (text: string) => table.query(orm, text),
+      listen: async (listener: Listener) => void (await hook.add?.(orm, listener as never)),
+    }
+  }
+  return { plain: () => open(false), attached: () => open(true) }
+}
+
+function testSetUp(servers: Servers, apps: Apps): void {
+  const { sql } = servers
+  const AT_NOON = [{ node: 'primary', noon: '20' }]
+
+  test.for(['plain', 'attached'] as const)('no query overtakes settings that are chained by callbacks: %s', async kind => {
+    const app = await apps[kind]()
+    let running = 0
+    await app.listen(connection => {
+      const sendFrom = ([text, ...rest]: string[]) => void (text ? connection.query(text, () => sendFrom(rest)) : running--)
+      running++
+      sendFrom([...Array(8).fill('SELECT 1'), sql.setZone])
+    })
+
+    // The first queries of a plain pool do overtake the chain.
+    if (kind === 'plain') await app.query(sql.noon).then(() => expect.poll(() => running).toBe(0))
+
+    for (let round = 0; round < 3; round++) {
+      expect(await app.query(sql.noon)).toEqual(AT_NOON)
+      await app.query(sql.leaveState)
+    }
+    if (app.db) await expectOnReplica(app.db, () => app.query(sql.noon), { noon: '20' })
+  })
+
+  test.for(['plain', 'attached'] as const)('a listener that also queries through the pool comes to rest: %s', async kind => {
+    const app = await apps[kind]()
+    const queries: Promise<unknown>[] = []
+    let isOver = false
+    await app.listen(connection => {
+      ;(connection as unknown as EventEmitter).on('error', () => {})
+      connection.query(sql.setZone, () => {})
+      if (!isOver && queries.length < MAX_CALLS) queries.push(app.query(sql.leaveState))
+    })
+
+    await app.query(sql.leaveState)
+    for (let seen = -1; seen < queries.length; ) {
+      seen = queries.length
+      await Promise.all(queries)
+      // Gives a reset the time to call the listener again.
+      for (let trip = 0; trip < 5; trip++) await servers.cluster.query('primary', 'SELECT 1')
+    }
+    isOver = true
+
+    expect(queries.length).toBeGreaterThan(0)
+    expect(queries.length).toBeLessThan(MAX_CALLS)
+    expect(await app.query(sql.noon)).toEqual(AT_NOON)
+  })
+}
+
+function testFailures({ sql }: Servers, apps: Apps, careless: Record<string, Listener>): void {
+  test.for(Object.entries(HANDLING))('the query runs after a failed statement of a listener that %s', async ([, listener]) => {
+    const rows = []
+    for (const app of [await apps.plain(), await apps.attached()]) {
+      await app.listen(listener)
+      await app.query(sql.leaveState)
+      rows.push(await app.query(sql.noon))
+    }
+
+    expect(rows[1]).toEqual(rows[0])
+  })
+
+  test.for(Object.entries(careless))('the query fails after a failed statement of a listener that %s', async ([, listener]) => {
+    const app = await apps.attached()
+    let isBroken = false
+    await app.listen(connection => (isBroken ? listener(connection) : void connection.query('SELECT 1', () => {})))
+    const readAfterReset = () => app.query(sql.leaveState).then(() => app.query(sql.noon))
+    await readAfterReset()
+
+    isBroken = true
+    // Each round closes one of the connections that were set up before.
+    await expect.poll(() => readAfterReset().then(JSON.stringify, String)).toMatch('no_such_setting')
+
+    isBroken = false
+    expect(await readAfterReset()).toHaveLength(1)
+  })
+}
