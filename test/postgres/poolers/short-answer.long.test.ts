@@ -181,6 +181,26 @@ describe.skipIf(pgBouncerMissing)('behind PgBouncer', () => {
     expect(session.history.uncertain).toBe(false)
   })
 
+  test("a client's committed script succeeds, although its separate position query times out", async () => {
+    const { url, relay } = await startPooler({})
+    const db = await open(url)
+    const session = db.session()
+    const runScript = async (limits = {}) => {
+      const client = await db.pool.connect()
+      return client.query({ text: `${SAVE}; SELECT 1`, ...limits }).finally(() => client.release())
+    }
+    await session.run(runScript)
+    expect(session.history.uncertain).toBe(false)
+    relay.onRequest = chunk => {
+      relay.deaf ||= chunk.includes('AS started')
+    }
+
+    const results = await session.run(() => runScript({ query_timeout: 5_000 }))
+
+    expect(results).toHaveLength(2)
+    expect(session.history.uncertain).toBe(true)
+  })
+
   test('a write stands if its short query fails', async () => {
     const { url, relay } = await startPooler({})
     const session = (await open(url)).session()

@@ -261,6 +261,7 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
     })
     const fetches = this.#fetchesFor(classified, needsPosition)
     const settings = this.#settingsFor(classified)
+    const onAnswer = timer?.noteAnswer
     return new Promise(resolve => {
       const end = (reply: Reply) =>
         finish(sending, reply.error, failure => {
@@ -273,7 +274,7 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
         })
       sendStatement(
         lease,
-        { input, values, timeoutMs: timer?.timeoutMs, statement: classified.statement, fetches, settings },
+        { input, values, timeoutMs: timer?.timeoutMs, statement: classified.statement, fetches, settings, onAnswer },
         reply => {
           // The error of a request with several statements is told a moment later, perhaps after the server's last message.
           const isSettled = fetches !== 'nothing' || (settings !== undefined && hasAllAnswers(lease.connection))

@@ -18,6 +18,8 @@ const MAX_TIMER_MS = 2 ** 31 - 1
 export interface StatementTimer {
   /** The timeout for the driver's own timer. */
   readonly timeoutMs: number
+  /** To be called when the server has answered. The timer still ends a position query that follows, but the statement stands. */
+  readonly noteAnswer: () => void
   /** To be called when the statement has ended. Returns the driver's error for a timeout, if the time was up. */
   readonly stop: () => Error | undefined
 }
@@ -32,13 +34,18 @@ export function startTimer(
   if (limitMs === undefined) return undefined
 
   let timeout: Error | undefined
+  let isAnswered = false
   const timer = setTimeout(() => {
-    timeout = new Error(DRIVER_TIMEOUT)
-    onTimeout(timeout)
+    const error = new Error(DRIVER_TIMEOUT)
+    if (!isAnswered) timeout = error
+    onTimeout(error)
   }, limitMs)
 
   return {
     timeoutMs: Math.min(limitMs + DRIVER_LATER_MS, MAX_TIMER_MS),
+    noteAnswer() {
+      isAnswered = true
+    },
     stop() {
       clearTimeout(timer)
       return timeout

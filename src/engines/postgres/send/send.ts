@@ -22,6 +22,8 @@ import { sendAndIdentify, shortQueriesOf } from './short-answer.js'
 
 export interface Sendable extends Given, Pick<Facts, 'fetches'>, Partial<Pick<Facts, 'isGuarded' | 'needs' | 'settings'>> {
   readonly statement: Statement
+  /** Called when the statement has its answer. A separate position query may still follow. */
+  readonly onAnswer?: (() => void) | undefined
 }
 
 type Done = (reply: Reply) => void
@@ -36,6 +38,7 @@ export function sendStatement(lease: Lease, sendable: Sendable, done: Done): voi
   }
 
   sendAndIdentify(lease, plan, sendable, reply => {
+    sendable.onAnswer?.()
     if (isGuarded && mayKeepLocks(plan, reply)) lease.uses('any')
     if (fetches !== 'commit') done(reply)
     else if (reply.position === undefined) retryPositionQuery(lease, reply, ownBeginOf(plan), done)
