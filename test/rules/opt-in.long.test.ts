@@ -107,6 +107,21 @@ describeRule('a function that opts in reads as in a GET', {}, servers => {
     await expectOf(stages, story, 'primary')
   })
 
+  test('a read that misses it because its function returned no promise is logged once', async () => {
+    const logged = ({ cell }: Stage) => cell.application.log.filter(line => line.includes('returned no promise'))
+    const afterReturn = ({ db }: Stage, work: () => Promise<unknown>) =>
+      new Promise(resolve => db.withOptions(OPT_IN, () => setImmediate(() => resolve(work()))))
+    const write = (stage: Stage) => DRIVERS[servers.engine].query(stage.db.pool, insert()).then(() => 'written')
+
+    // Neither a write nor a GET needs the opt-in.
+    await expectOf(only('pool.query'), stage => afterReturn(stage, () => write(stage)), 'written')
+    await expectOf(stages, stage => afterReturn(stage, stage.read), REPLICA, GET)
+    expect(stages.flatMap(logged)).toEqual([])
+
+    await expectOf(stages, stage => afterReturn(stage, stage.read), 'primary')
+    for (const stage of stages) expect(logged(stage), stage.name).toHaveLength(1)
+  })
+
   test("it sees the client's earlier write", async () => {
     const user = new User()
     await stages[0].cell.write(insert(), { user })
