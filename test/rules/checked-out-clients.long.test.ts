@@ -3,6 +3,7 @@ import type pg from 'pg'
 import Cursor from 'pg-cursor'
 import { expect, onTestFinished, test } from 'vitest'
 import { SECRET } from '../support/database.js'
+import { freezableClock } from '../support/freezable-clock.js'
 import { PATIENCE_MS } from '../support/patience.js'
 import { APPLICATIONS } from './table/applications.js'
 import { type Client, DRIVERS, type Row } from './table/drivers.js'
@@ -14,6 +15,7 @@ const schema = (engine: Engine) => [
 ]
 const INSERT = { postgres: 'INSERT INTO nights VALUES ($1, $2, $3)', mysql: 'INSERT INTO nights VALUES (?, ?, ?)' }
 const ECHO = { postgres: 'SELECT $1::bytea AS code', mysql: 'SELECT ? AS code' }
+const CLOSE_MS = { postgres: 5_000, mysql: 30_000 }
 
 type Send = (sql: string, values: unknown[]) => Promise<unknown>
 
@@ -168,5 +170,23 @@ describeRule('a checked-out client', { except, schema }, servers => {
     })
 
     expect(await servers.cluster.query('primary', `SELECT id FROM notes WHERE id = ${id}`)).toHaveLength(1)
+  })
+
+  test('that is never released delays close() by its time limit, and only once', async () => {
+    const real = freezableClock()
+    let hasExpired = false
+    // A second time limit would never end.
+    const setTimer: typeof real.setTimer = (callback, delayMs, options) =>
+      real.setTimer(hasExpired && delayMs >= CLOSE_MS[engine] ? () => {} : callback, delayMs, options)
+    const db = await open(servers, { clock: { ...real, setTimer } })
+    const client = await driver.checkOut(db.session().pool)
+    await client.query('BEGIN')
+
+    const closed = db.close()
+    real.freeze(CLOSE_MS[engine])
+    hasExpired = true
+    await closed
+
+    await expect(client.query('SELECT 1')).rejects.toThrow()
   })
 })
