@@ -64,7 +64,7 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
   }
 
   /** Waits for a connection to the primary. Rejects with the driver's error, or {@link NoPrimaryError}. */
-  async acquire(wait: PrimaryWait): Promise<NodeLease<L>> {
+  async acquire(wait: PrimaryWait = {}): Promise<NodeLease<L>> {
     const { signal, session, share } = wait
     const { cluster, monitor, lostWriteDetector } = this.#context
     const finding = session === undefined ? undefined : lostWriteDetector.findLaterPrimary(session)
