@@ -1,5 +1,5 @@
 /**
- * Runs Unleash in one mode. Only `adopt` is what a user of Tidemark writes.
+ * Runs Unleash in one mode. Only `adopt`, `attachTo` and `openTwoPools` are what a user of Tidemark writes.
  *
  * This file is copied next to the installed packages, so it may import only types from its neighbours.
  */
@@ -15,14 +15,17 @@ const UNLEASH: string = 'unleash-server'
 const DEFAULT_POOL_SIZE = 4
 /** Waiting writes hold their connections, so the manual advises a larger pool for commit wait. */
 const COMMIT_WAIT_POOL_SIZE = 7
+const POOL = { max: DEFAULT_POOL_SIZE, idleTimeoutMillis: 30_000 }
 const RATE_LIMITS = ['createUser', 'simpleLogin', 'authentication', 'searchFeatures']
 
 const config: AppConfig = JSON.parse(process.argv[2]!)
 const uncheckedReads = { total: 0, onReplica: 0 }
 let adopted: Promise<Tidemark> | undefined
 
-function adopt(app: Express, knex: Knex): void {
-  adopted = attachTo(knex)
+const isRead = (sql: string) => /^\s*(select|with)\b/i.test(sql) && !/\b(insert|update|delete)\b/i.test(sql)
+
+function adopt(app: Express, opening: Promise<Tidemark>): void {
+  adopted = opening
   const middleware = adopted.then(async db => {
     const { readYourWrites } = await import('tidemark/express')
     return readYourWrites(db, { user: (req: Request & { user?: { id?: number } }) => req.user?.id })
@@ -43,27 +46,54 @@ async function attachTo(knex: Knex): Promise<Tidemark> {
   })
 }
 
+async function openTwoPools(knex: Knex): Promise<Tidemark> {
+  const { tidemark } = await import('tidemark/postgres')
+  const db = await tidemark({
+    primary: config.primary,
+    replicas: [config.replica],
+    secret: randomBytes(32).toString('hex'),
+    pool: POOL,
+    logger: console,
+    ...(config.redis !== undefined && { store: await redisStore(config.redis) }),
+  })
+
+  replacePool(knex, db.primary.pool)
+  splitReads(knex, () => db.replica.pool)
+  return db
+}
+
 async function redisStore(url: string) {
   const { createClient } = await import('redis')
   const { redisTokenStore } = await import('tidemark/redis-stores')
   return redisTokenStore({ client: await createClient({ url }).on('error', console.error).connect() })
 }
 
-/** Sends each read outside a transaction to the replica, without Tidemark. This is the control for missed writes. */
-function splitUnchecked({ client }: Knex): void {
-  const replica = new pg.Pool({ connectionString: config.replica, max: DEFAULT_POOL_SIZE, idleTimeoutMillis: 30_000 })
+/** Unleash creates its Knex itself. Connections that it has already taken go back to Knex's own pool. */
+function replacePool({ client }: Knex, pool: pg.Pool): void {
+  const releaseOwn = client.releaseConnection.bind(client)
+  client.acquireConnection = () => pool.connect()
+  client.releaseConnection = async (connection: pg.Client | pg.PoolClient) =>
+    'release' in connection ? connection.release() : releaseOwn(connection)
+}
+
+/** Sends each read outside a transaction to the read pool. */
+function splitReads({ client }: Knex, poolForRead: () => pg.Pool): void {
   const run = client._query.bind(client)
-  const isRead = (sql: string) => /^\s*(select|with)\b/i.test(sql) && !/\b(insert|update|delete)\b/i.test(sql)
+  client._query = (connection: unknown, query: { sql: string }) => run(isRead(query.sql) ? poolForRead() : connection, query)
+}
+
+/** The split without Tidemark, which is the control for missed writes. */
+function splitUnchecked(knex: Knex): void {
+  const replica = new pg.Pool({ connectionString: config.replica, ...POOL })
 
   // A transaction has a client of its own, but its statements also cause this event.
-  client.on('query', ({ sql }: { sql: string }) => {
+  knex.client.on('query', ({ sql }: { sql: string }) => {
     if (isRead(sql)) uncheckedReads.total++
   })
-  client._query = (connection: unknown, query: { sql: string }) => {
-    if (!isRead(query.sql)) return run(connection, query)
+  splitReads(knex, () => {
     uncheckedReads.onReplica++
-    return run(replica, query)
-  }
+    return replica
+  })
 }
 
 async function startUnleash() {
@@ -81,7 +111,8 @@ async function startUnleash() {
     versionCheck: { enable: false },
     rateLimiting: Object.fromEntries(RATE_LIMITS.map(name => [`${name}MaxPerMinute`, 1_000_000])),
     preRouterHook(app: Express, _config: unknown, _services: unknown, _stores: unknown, knex: Knex) {
-      if (mode === 'commit wait' || mode.startsWith('sessions')) adopt(app, knex)
+      if (mode === 'commit wait' || mode.startsWith('sessions')) adopt(app, attachTo(knex))
+      if (mode.startsWith('two pools')) adopt(app, openTwoPools(knex))
       if (mode === 'a replica, unchecked') splitUnchecked(knex)
     },
   })

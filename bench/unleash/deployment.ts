@@ -2,7 +2,7 @@
 import { once } from 'node:events'
 import { type AddressInfo, createServer } from 'node:net'
 import type { Build } from './install.js'
-import type { AppConfig, Mode, ReadCounts } from './modes.js'
+import { type AppConfig, type Mode, needsRedis, type ReadCounts } from './modes.js'
 import { Program } from './program.js'
 import { queryOnce, type Servers } from './servers.js'
 
@@ -36,7 +36,7 @@ export async function withDeployment<T>(
   work: (deployment: Deployment) => Promise<T>,
 ): Promise<T> {
   const proxy = mode === 'proxy, commit wait' ? await startProxy(servers, build, isDryRun) : undefined
-  const redis = mode === 'sessions, Redis store' ? await startRedis() : undefined
+  const redis = needsRedis(mode) ? await startRedis() : undefined
   const urls = { primary: (proxy ?? servers.primary).url, replica: servers.replica.url, redis: redis?.url }
   const config: AppConfig = { mode, isDryRun, migrates, ...urls }
   const app = new Program(build.node, [build.app, JSON.stringify(config)])

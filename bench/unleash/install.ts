@@ -10,6 +10,8 @@ const MIN_NODE = 22
 /** An installed build of Tidemark. */
 export interface Build {
   readonly version: string
+  /** Releases up to 0.10.0 lack `db.replica.pool`. */
+  readonly hasTwoPools: boolean
   /** The programs, as paths. */
   readonly node: string
   readonly app: string
@@ -44,7 +46,8 @@ export function installBuild(folder: string, tarball: string, node: string): Bui
   const app = join(folder, 'app.js')
   copyFileSync(new URL('app.js', import.meta.url), app)
   const { version } = JSON.parse(readFileSync(join(folder, 'node_modules/tidemark/package.json'), 'utf8'))
-  return { version, node, app, cli: join(folder, 'node_modules/.bin/tidemark') }
+  const hasTwoPools = existsSync(join(folder, 'node_modules/tidemark/docs/two-pools.md'))
+  return { version, hasTwoPools, node, app, cli: join(folder, 'node_modules/.bin/tidemark') }
 }
 
 function install(folder: string, dependencies: Record<string, string>): void {

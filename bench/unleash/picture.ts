@@ -8,6 +8,8 @@ import { currentRows, LAGS_MS, PHASES, type Phase, type Result, type Row } from 
 
 const TITLE = "The primary's CPU under Unleash, with one replica. Shorter is better."
 const PANELS: Record<Phase, string> = { low: `With ${lagOf(LAGS_MS.low)}`, spike: `In a spike, with ${lagOf(LAGS_MS.spike)}` }
+const HEIGHTS = { frame: 66, bar: 34 }
+const MAIN_MODES: readonly Mode[] = ['two pools', 'sessions', 'commit wait']
 
 const isTidemark = (mode: Mode) => mode !== PLAIN && mode !== UNCHECKED
 const nameOf = (mode: Mode) => (isTidemark(mode) ? `Tidemark: ${mode}` : mode)
@@ -22,7 +24,7 @@ export function picture(result: Result): string {
   const heading = { fx: (phase: Phase) => phase, dy: -16 }
 
   return svg(TITLE, {
-    height: 270,
+    height: HEIGHTS.frame + (HEIGHTS.bar * rows.length) / PHASES.length,
     marginLeft: 225,
     marginRight: 15,
     marginBottom: 10,
@@ -48,11 +50,11 @@ export function picture(result: Result): string {
   })
 }
 
-/** The chart in Markdown. Its alternative text has the figures of the two main modes. */
+/** The chart in Markdown. Its alternative text has the figures of the main modes. */
 export function image(result: Result, path: string): string {
   const figures = (phase: Phase) =>
     currentRows(result, phase)
-      .filter(({ mode }) => mode === 'sessions' || mode === 'commit wait')
+      .filter(({ mode }) => MAIN_MODES.includes(mode))
       .map(row => `${row.mode} ${percent(shareOf(row))}`)
   const panels = PHASES.map(phase => `${PANELS[phase]}: ${figures(phase).join(', ')}.`)
   return `![The primary's CPU. ${panels.join(' ')}](${path})`

@@ -6,7 +6,7 @@ import { spawnSync } from 'node:child_process'
 import { isChosen } from '../measure.mjs'
 import { checkDryRun, describePrediction, type Prediction } from './dry-run.js'
 import { UNLEASH_VERSION } from './install.js'
-import { type Mode, PLAIN, TIDEMARK_MODES, UNCHECKED } from './modes.js'
+import { type Mode, needsRedis, PLAIN, TIDEMARK_MODES, TWO_POOLS_MODES, UNCHECKED } from './modes.js'
 import { prepare } from './prepare.js'
 import { labelOf, type Result, type Sizes, type Turn } from './result.js'
 import { withServers } from './servers.js'
@@ -32,11 +32,11 @@ export async function run(options: Options): Promise<Report> {
 }
 
 function chooseModes({ only, dryRun }: Options): Mode[] {
-  const all: readonly Mode[] = dryRun ? TIDEMARK_MODES : [UNCHECKED, ...TIDEMARK_MODES]
+  const all: readonly Mode[] = dryRun ? TIDEMARK_MODES : [UNCHECKED, ...TWO_POOLS_MODES, ...TIDEMARK_MODES]
   const modes = all.filter(mode => isChosen(mode, only))
   if (modes.length === 0) throw new Error(`--only matches no row. The rows are: ${all.join('; ')}`)
-  if (modes.includes('sessions, Redis store') && spawnSync('redis-server', ['--version']).status !== 0)
-    throw new Error("the token store's row needs redis-server. Run 'npm run setup:servers', or choose other rows with --only")
+  if (modes.some(needsRedis) && spawnSync('redis-server', ['--version']).status !== 0)
+    throw new Error("the token store's rows need redis-server. Run 'npm run setup:servers', or choose other rows with --only")
   return modes
 }
 

@@ -52,7 +52,9 @@ function temporaryFolder(): string {
 export function variantsOf(modes: readonly Mode[], build: Build, other?: Build): Variant[] {
   return modes.flatMap((mode): Variant[] => {
     const current = { mode, build }
-    return other === undefined || mode === UNCHECKED ? [current] : [current, { mode, build: other, baseline: other.version }]
+    if (other === undefined || mode === UNCHECKED) return [current]
+    if (mode.startsWith('two pools') && !other.hasTwoPools) return [current]
+    return [current, { mode, build: other, baseline: other.version }]
   })
 }
 

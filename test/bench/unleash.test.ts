@@ -2,8 +2,11 @@
 import { expect, test } from 'vitest'
 import * as cost from '../../bench/unleash/cost/result.js'
 import { costSentence } from '../../bench/unleash/cost/tables.js'
-import { type Mode, PLAIN } from '../../bench/unleash/modes.js'
+import type { Build } from '../../bench/unleash/install.js'
+import { type Mode, PLAIN, TWO_POOLS_MODES, UNCHECKED } from '../../bench/unleash/modes.js'
+import { image, picture } from '../../bench/unleash/picture.js'
 import { type Result, rowsOf, type Sample, type Turn } from '../../bench/unleash/result.js'
+import { variantsOf } from '../../bench/unleash/setup.js'
 import { savingSentence } from '../../bench/unleash/tables.js'
 
 const CPU = { primaryCpu: 200, appCpu: 300, proxyCpu: 0, yardstickMs: 2 }
@@ -31,6 +34,27 @@ test("the README's opening has the default mode's figure, and admits a write tha
 
   expect(opening(sessions)).toMatch(/to 40 %.* with no missed write/)
   expect(opening({ ...sessions, spike: { ...USUAL, missed: 2 } })).toMatch(/to 40 %.* but missed 2 of the writes/)
+})
+
+test('the chart grows by the rows of the two pools, and its alternative text has their figure', () => {
+  const without = [turn(PLAIN), turn(UNCHECKED), turn('sessions', { primaryCpu: 80 })]
+  const turns = [...without, turn('two pools', { primaryCpu: 60 }), turn('two pools, Redis store', { primaryCpu: 46 })]
+  const chartOf = (turns: Turn[]) => picture({ turns } as unknown as Result)
+  const heightOf = (turns: Turn[]) => Number(/ height="(\d+)"/.exec(chartOf(turns))?.[1])
+
+  expect(chartOf(turns)).toContain('Tidemark: two pools, Redis store')
+  expect(heightOf(turns)).toBeGreaterThan(heightOf(without))
+  expect(image({ turns } as unknown as Result, 'chart.svg')).toContain('lag: sessions 40 %, two pools 30 %.')
+})
+
+test('a baseline runs the rows of the two pools only if it has them', () => {
+  const baselinesWith = (hasTwoPools: boolean) =>
+    variantsOf([...TWO_POOLS_MODES, 'sessions'], {} as Build, { version: 'old', hasTwoPools } as Build)
+      .filter(({ baseline }) => baseline !== undefined)
+      .map(({ mode }) => mode)
+
+  expect(baselinesWith(false)).toEqual(['sessions'])
+  expect(baselinesWith(true)).toEqual([...TWO_POOLS_MODES, 'sessions'])
 })
 
 function series(mode: Mode, rounds: readonly Partial<cost.Sample>[]): cost.Series {
