@@ -11,6 +11,7 @@ import { answerOf, type Connect, overHttp, overSocketIo, overTrpc, overWs } from
 import { testMysqlOrms } from './mysql-orms.js'
 import { testPostgraphile } from './postgraphile.js'
 import { testPrismaOptions } from './prisma-options.js'
+import { testPrismaReplicas } from './prisma-replicas.js'
 import { build, glueOf, PROGRAMS, type Program, type Reads, Running, type Variant } from './programs.js'
 import { testRecipes } from './recipes.js'
 import { testSocketSessions } from './socket-sessions.js'
@@ -99,6 +100,7 @@ testRecipes(() => example)
 testPostgraphile(() => example)
 testMysqlOrms(() => example)
 testPrismaOptions(() => example)
+testPrismaReplicas(() => example)
 
 async function start({ program, env }: Pick<Stack, 'program' | 'env'>, variant: Variant): Promise<Pair> {
   const urls = { PRIMARY_URL: cluster.url('primary'), REPLICA_URL: REPLICAS.map(name => cluster.url(name)).join(' ') }

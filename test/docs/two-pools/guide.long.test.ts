@@ -1,0 +1,182 @@
+/** The examples of docs/two-pools.md. Prisma's runs in `test/examples/stacks`. */
+import { once } from 'node:events'
+import type { AddressInfo } from 'node:net'
+import * as mysqlCore from 'drizzle-orm/mysql-core'
+import { drizzle as drizzleOnMysql } from 'drizzle-orm/mysql2'
+import { drizzle as drizzleOnPostgres } from 'drizzle-orm/node-postgres'
+import * as pgCore from 'drizzle-orm/pg-core'
+import express from 'express'
+import { DataTypes, Sequelize } from 'sequelize'
+import { DataSource } from 'typeorm'
+import { describe, expect, onTestFinished, test } from 'vitest'
+import type { Tidemark } from '../../../src/engines/postgres/index.js'
+import { attach as attachSequelize } from '../../../src/orm/sequelize/index.js'
+import { attach as attachTypeorm } from '../../../src/orm/typeorm/index.js'
+import { Browser } from '../../examples/browser.js'
+import { describeEachEngine, newId, REPLICA, type Servers, WHERE } from '../../orm/servers.js'
+import { DRIVERS } from '../../rules/table/drivers.js'
+import { afterChecks } from '../../support/replicas.js'
+import { PATIENT, runGuide } from './guide.js'
+import { testProtection } from './protection.js'
+import { testReports } from './reports.js'
+
+/** An application's calls, which are the same without Tidemark. */
+interface Shop {
+  readonly db: Tidemark
+  read(): PromiseLike<readonly object[]>
+  readOnPrimary(): PromiseLike<readonly object[]>
+  write(): PromiseLike<unknown>
+}
+
+const swapPools = (servers: Servers) =>
+  runGuide<{ db: Tidemark; writePool: unknown; readPool: unknown }>(servers, 'const writePool', {
+    result: '{ db, writePool, readPool }',
+  })
+
+async function withPools(servers: Servers): Promise<Shop> {
+  const { db, writePool, readPool } = await swapPools(servers)
+  const { query } = DRIVERS[servers.engine]
+  return {
+    db,
+    read: () => query(readPool, WHERE),
+    readOnPrimary: () => query(writePool, WHERE),
+    write: () => query(writePool, `INSERT INTO notes VALUES (${newId()})`),
+  }
+}
+
+async function withDrizzle(servers: Servers): Promise<Shop> {
+  const { db } = await swapPools(servers)
+  const onMysql = { ...mysqlCore, pgTable: mysqlCore.mysqlTable, integer: mysqlCore.int, drizzle: drizzleOnMysql }
+  const onPostgres = { ...pgCore, drizzle: drizzleOnPostgres }
+  const { drizzle, withReplicas, pgTable, integer, text } = (
+    servers.engine === 'mysql' ? onMysql : onPostgres
+  ) as typeof onPostgres
+
+  type Orm = pgCore.PgWithReplicas<ReturnType<typeof drizzle>>
+  const orm = await runGuide<Orm>(servers, 'withReplicas(', { names: { db, drizzle, withReplicas } })
+  const here = pgTable('here', { node: text() })
+  return {
+    db,
+    read: () => orm.select().from(here),
+    readOnPrimary: () => orm.$primary.select().from(here),
+    write: () => orm.insert(pgTable('notes', { id: integer() })).values({ id: newId() }),
+  }
+}
+
+function attachAsInGuide(servers: Servers, orm: object, attach: (orm: never, options: object) => unknown): Promise<Tidemark> {
+  const patiently = (given: never, options: object) => attach(given, { ...PATIENT, ...options })
+  return runGuide(servers, 'keepRouting', { names: { orm, attach: patiently }, result: 'db' })
+}
+
+const loginOf = (servers: Servers, node?: string) => ({ ...servers.login(node), username: servers.login().user })
+
+async function withSequelize(servers: Servers): Promise<Shop> {
+  const replication = { write: loginOf(servers), read: [loginOf(servers, REPLICA)] }
+  const orm = new Sequelize({ dialect: servers.engine, logging: false, replication, define: { timestamps: false } })
+  onTestFinished(() => orm.close())
+
+  const here = orm.define('here', { node: { type: DataTypes.STRING, primaryKey: true } }, { tableName: 'here' })
+  return {
+    db: await attachAsInGuide(servers, orm, attachSequelize),
+    read: () => here.findAll({ raw: true }),
+    readOnPrimary: () => here.findAll({ raw: true, useMaster: true }),
+    write: () => orm.define('note', {}).create({ id: newId() }),
+  }
+}
+
+async function withTypeorm(servers: Servers): Promise<Shop> {
+  const replication = { master: loginOf(servers), slaves: [loginOf(servers, REPLICA)] }
+  const orm = await new DataSource({ type: servers.engine, replication }).initialize()
+  onTestFinished(() => orm.destroy())
+
+  return {
+    db: await attachAsInGuide(servers, orm, attachTypeorm),
+    read: () => orm.createQueryBuilder().select('node').from('here', 'here').getRawMany(),
+    readOnPrimary: () => orm.query(WHERE),
+    write: () => orm.createQueryBuilder().insert().into('notes', ['id']).values({ id: newId() }).execute(),
+  }
+}
+
+/** Serves the shop, and resolves to a function that asks it which server has answered a read. */
+async function serve(servers: Servers, shop: Shop, env: object) {
+  const app = express()
+  await runGuide(servers, 'app.use(', { names: { app, db: shop.db, process: { env } }, result: 'undefined' })
+  app.all('/read', async (_, res) => res.json(await shop.read()))
+  app.all('/primary', async (_, res) => res.json(await shop.readOnPrimary()))
+  app.all('/write', async (_, res) => res.json(await shop.write().then(shop.read)))
+
+  const server = Object.assign(app.listen(0, '127.0.0.1'), { keepAliveTimeout: 0 })
+  onTestFinished(() => void server.close().closeAllConnections())
+  await once(server, 'listening')
+  await expect.poll(shop.read).toEqual([{ node: 'replica' }])
+
+  return async (browser: Browser, method: string, path: string): Promise<string> => {
+    const response = await browser.fetch(`http://127.0.0.1:${(server.address() as AddressInfo).port}${path}`, { method })
+    const [{ node }] = (await response.json()) as [{ node: string }]
+    return node
+  }
+}
+
+async function visit(servers: Servers, shop: Shop, env: object = {}): Promise<Record<string, string>> {
+  const nodeOf = await serve(servers, shop, env)
+  const { result } = await afterChecks(async () => {
+    const author = new Browser([])
+    return {
+      askedForPrimary: await nodeOf(author, 'GET', '/primary'),
+      beforeWrite: await nodeOf(author, 'POST', '/read'),
+      afterWrite: await nodeOf(author, 'POST', '/write'),
+      nextPage: await nodeOf(author, 'GET', '/read'),
+      visitor: await nodeOf(new Browser([]), 'GET', '/read'),
+      bearer: await nodeOf(new Browser([], { authorization: 'Bearer ann' }), 'GET', '/read'),
+    }
+  })
+  return result
+}
+
+const AS_BEFORE = {
+  askedForPrimary: 'primary',
+  beforeWrite: 'replica',
+  afterWrite: 'replica',
+  nextPage: 'replica',
+  visitor: 'replica',
+  bearer: 'replica',
+}
+const SHOPS = { 'two pools': withPools, Drizzle: withDrizzle, Sequelize: withSequelize, TypeORM: withTypeorm }
+
+const FUNCTION = {
+  postgres: 'CREATE FUNCTION report() RETURNS text LANGUAGE plpgsql AS $$ BEGIN RETURN (SELECT node FROM here); END $$',
+  mysql: 'CREATE FUNCTION report() RETURNS text READS SQL DATA RETURN (SELECT node FROM here)',
+}
+
+describeEachEngine(
+  'the guide to two pools',
+  servers => {
+    describe.each(Object.entries(SHOPS))('%s', (_, open) => {
+      test('the middleware moves the reads of the author and of a client without cookies', async () => {
+        const moved = { afterWrite: 'primary', nextPage: 'primary', bearer: 'primary' }
+        expect(await visit(servers, await open(servers))).toEqual({ ...AS_BEFORE, ...moved })
+      })
+
+      test('with the off switch, reads go where they did', async () => {
+        expect(await visit(servers, await open(servers), { READ_YOUR_WRITES: 'off' })).toEqual(AS_BEFORE)
+      })
+    })
+
+    test("the statistics tell moved reads from the primary pool's", async () => {
+      const shop = await withPools(servers)
+      await visit(servers, shop)
+
+      const run = { names: { db: shop.db, console: { log() {} } }, result: '[asBefore, moved]' }
+      const [asBefore, moved] = await runGuide<[number, object]>(servers, 'db.stats()', run)
+
+      expect(asBefore).toBeGreaterThan(0)
+      expect(moved).toMatchObject({ behind: expect.any(Number), 'no-token': expect.any(Number) })
+      expect(moved).not.toHaveProperty('primary-pool')
+    })
+
+    // In this order, because they resume, stop and promote the replica.
+    describe('protect the primary', () => testProtection(servers))
+    describe('a replica for reports', () => testReports(servers))
+  },
+  engine => [FUNCTION[engine], 'CREATE TABLE photos (id int PRIMARY KEY)'],
+)
