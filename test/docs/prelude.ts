@@ -22,6 +22,7 @@ declare global {
     }
   }
   const db: Tidemark
+  const reports: Tidemark
   const config: TidemarkConfig
   const primary: string
   const replicas: string[]
