@@ -317,8 +317,9 @@ describeEachEngine('tidemark/typeorm', servers => {
 
     expect(await warningsOf(await create().initialize())).toEqual([])
     expect(await warningsOf(patched)).toEqual(one(/no longer runs/))
-    expect(await warningsOf(await create(replication()).initialize())).toEqual(one(/replication.*db.session/))
+    expect(await warningsOf(await create(replication()).initialize())).toEqual(one(/replication.*keepRouting: true/))
     expect(await warningsOf(create(replication()), { useReplicas: false })).toEqual(one(/dry run/))
+    expect(await warningsOf(create(replication()), { keepRouting: true })).toEqual([])
     expect(await warningsOf(create({ cache: true }))).toEqual(one(/query cache/))
     expect(await warningsOf(create({ cache: true }), { guarantee: 'commit-wait' })).toEqual([])
   })
