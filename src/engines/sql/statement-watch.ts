@@ -13,6 +13,7 @@ import { EventEmitter } from 'node:events'
 import { isConnectError } from '../../core/execution/connect-errors.js'
 import { setImmediate } from '../../core/support/timers.js'
 import { inThisContext } from './callers-context.js'
+import { doesNothing } from './does-nothing.js'
 
 /** Only mysql2 has the last two. */
 export const SENDING_METHODS = ['query', 'execute', 'changeUser']
@@ -29,7 +30,7 @@ interface Statement {
 }
 
 export interface WatchOptions {
-  /** Whether a callback handles an error even if it declares no parameter for it. */
+  /** Whether every callback counts as handling its error. Otherwise {@link takesError} decides. */
   readonly trustsCallbacks: boolean
 }
 
@@ -109,7 +110,7 @@ export class StatementWatch {
   #followCallback(send: Method, args: unknown[], at: number): unknown {
     const given = args[at] as Method
     const callback = inThisContext(given)
-    const statement = this.#begin(this.#options.trustsCallbacks || given.length > 0)
+    const statement = this.#begin(this.#options.trustsCallbacks || takesError(given))
 
     function onEnd(this: unknown, error: unknown, ...results: unknown[]) {
       statement.end(error)
@@ -165,6 +166,14 @@ export class StatementWatch {
     this.#statements.push(statement)
     return statement
   }
+}
+
+/**
+ * An empty callback can only be meant to ignore the error, as an empty `catch` is. Any other one without a parameter goes on as if
+ * its statement had succeeded.
+ */
+function takesError(callback: Method): boolean {
+  return callback.length > 0 || doesNothing(callback)
 }
 
 /** Notes whether anybody takes a statement's error. It is a subclass, because `await` skips the `then` of a plain promise. */

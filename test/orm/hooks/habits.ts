@@ -19,6 +19,7 @@ function send(connection: Connection, text: string): Promise<unknown> {
 
 const HANDLING: Record<string, Listener> = {
   'takes the error in a callback': connection => void connection.query(BAD_SETTING, (error: unknown) => String(error)),
+  'ignores the error in an empty callback': connection => void connection.query(BAD_SETTING, () => {}),
   'catches the error later in a chain': connection => void send(connection, BAD_SETTING).then(String).catch(String),
   'awaits and catches the error': async connection => {
     try {
@@ -35,7 +36,8 @@ const CARELESS: Record<string, Listener> = {
 
 /** Knex only logs what a listener throws, and then runs the query. */
 const CARELESS_IN_KNEX: Record<string, Listener> = {
-  'has a callback without parameters': connection => void connection.query(BAD_SETTING, () => {}),
+  'goes on in a callback without parameters': connection =>
+    void connection.query(BAD_SETTING, () => void connection.query('SELECT 1', () => {})),
   'fails in its second callback': connection => void connection.query('SELECT 1', () => void connection.query(BAD_SETTING)),
   'returns the promise': connection => send(connection, BAD_SETTING),
   'throws an error of its own': connection => send(connection, BAD_SETTING).catch(() => Promise.reject(new Error('no tenant'))),
