@@ -12,6 +12,3 @@ export interface ConnectionWait {
   /** Set for a connection that a client will keep. */
   readonly share?: Share | undefined
 }
-
-/** What a checkout from a routed pool says about the waits of its client. */
-export type CheckoutWait = Pick<ConnectionWait, 'share'>

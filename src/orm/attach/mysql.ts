@@ -44,10 +44,9 @@ export function ormEngine(driver: Driver): OrmEngine {
       db.reopen(configOf(settings, options), driver)
       setUpWith(db, settings)
     },
-    checkOut: (pool, wait) =>
+    checkOut: pool =>
       new Promise((resolve, reject) => {
-        const done = (error: unknown, connection?: RoutedConnection) => (error ? reject(error) : resolve(connection!))
-        Reflect.apply((pool as Pool).getConnection, pool, wait === undefined ? [done] : [done, wait])
+        ;(pool as Pool).getConnection((error, connection) => (error ? reject(error) : resolve(connection)))
       }),
     release: (connection, discard) => (connection as RoutedConnection)[discard ? 'destroy' : 'release'](),
     checkoutOf: connection => (connection as RoutedConnection).checkout,
