@@ -94,16 +94,6 @@ describeEachEngine("an ORM's read pool", servers => {
       expect(sizesOf(db)).toEqual([max + 1, max])
     })
 
-    test("a patch of the pool's checkout that passes on only its callback keeps the two pools apart", async () => {
-      const orm = await create(servers, 2)
-      const db = await orm.attach(servers.options({ replicas: undefined, connectTimeoutMs: 5_000 }))
-      const method = servers.engine === 'postgres' ? 'connect' : 'getConnection'
-      const checkOut = db.pool[method].bind(db.pool)
-      db.pool[method] = callback => checkOut(callback)
-
-      expect(await mostOpen(orm, work => db.background.run(work))).toBeLessThanOrEqual(2)
-    })
-
     test('without replication, each pool keeps its size', async () => {
       const orm = await create(servers, 2, false)
 
@@ -119,6 +109,16 @@ describeEachEngine("an ORM's read pool", servers => {
       await expectOnReplica(db, () => orm.beside('write', () => orm.beside('write', orm.read)))
     })
   }
+
+  test("a patch of the pool's checkout that passes on only its callback keeps the two pools apart", async () => {
+    const orm = await withSequelize(servers, 2)
+    const db = await orm.attach(servers.options({ replicas: undefined, connectTimeoutMs: 5_000 }))
+    const method = servers.engine === 'postgres' ? 'connect' : 'getConnection'
+    const checkOut = db.pool[method].bind(db.pool)
+    db.pool[method] = callback => checkOut(callback)
+
+    expect(await mostOpen(orm, work => db.background.run(work))).toBeLessThanOrEqual(2)
+  })
 
   test('with pools of 1, a read does not overtake a write', async () => {
     const orm = await withSequelize(servers, 1)
