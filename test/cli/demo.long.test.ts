@@ -464,7 +464,10 @@ describe('--once', { timeout: ONCE_TIMEOUT_MS }, () => {
     expect([any.primaryReads, primary.replicaReads]).toEqual([0, 0])
     expect([tidemark.primaryReads > 0, tidemark.replicaReads > 0]).toEqual([true, true])
     for (const { writes, reads, primaryReads, replicaReads, cacheReads, p50Ms, p99Ms, ...others } of policies) {
-      expect([writes, primaryReads + replicaReads, cacheReads]).toEqual([16, reads, 0])
+      // Each of the eight authors skips the second round if the first has used up the policy's time.
+      expect(writes).toBeGreaterThanOrEqual(8)
+      expect(writes).toBeLessThanOrEqual(16)
+      expect([primaryReads + replicaReads, cacheReads]).toEqual([reads, 0])
       expect(others).toMatchObject({ lostWritesReported: 0, failedRequests: 0 })
       expect([p50Ms > 0, p99Ms >= p50Ms, others.writeP50Ms > 0]).toEqual([true, true, true])
     }

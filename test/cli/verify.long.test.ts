@@ -118,25 +118,6 @@ describe('on a cluster of its own', () => {
     expect(regions).toMatchObject({ names: ['eu', 'us', 'ap'], equalAfterMs: expect.any(Number) })
     expect(regions!.followers.local).toBeGreaterThanOrEqual(0.99 * regions!.followers.reads)
   })
-
-  test('a fence that is broken is reported as violations, in words, and by the exit code', LONG, async () => {
-    const broken = await CompiledCli.copy()
-    try {
-      broken.patch('core/node/node.js', 'this.applied >= offset', 'true')
-      const { code, stdout, stderr } = await broken.run(['verify', '--embedded', '--duration', '16'])
-      expect(stderr).toMatch(
-        /^The guarantee does not hold: \d+ violations in \d+ reads through Tidemark\. That must never happen\.\n$/,
-      )
-      expect(code).toBe(1)
-      expect(stdout).toMatch(/^(?!control)[^:]+\S {2,}\d+ +\d+ +[1-9]\d* /m)
-      // What does not go by that rule is not blamed.
-      expect(stdout).toMatch(/^rung primary {2,}\d+ +\d+ +0 /m)
-      expect(stdout).toMatch(/^[a-z -]+\d?: read-your-writes: operation \d+ of session .* wrote .*, which does not include it$/m)
-      expect(stdout).toMatch(/^latest, [a-z ]+: latest: operation \d+ of session .*, the writer.* wrote /m)
-    } finally {
-      broken.remove()
-    }
-  })
 })
 
 describe('on a cluster that was there before', () => {
@@ -358,4 +339,27 @@ test('without any lag the run proves nothing: exit code 2', LONG, async () => {
   expect(stderr).toMatch(/^Inconclusive: none of \d+ reads without Tidemark missed a write/)
   expect(code).toBe(2)
   expect(JSON.parse(stdout)).toMatchObject({ conclusive: false, violations: 0, control: { violations: 0 } })
+})
+
+test('a fence that is broken is reported as violations, in words, and by the exit code', LONG, async () => {
+  const broken = await CompiledCli.copy()
+  onTestFinished(() => broken.remove())
+  broken.patch('core/node/node.js', 'this.applied >= offset', 'true')
+
+  // The lag that verify injects comes and goes, and on a busy machine a path's few reads can all miss it.
+  await using cluster = await startCluster({ replicas: 1 })
+  await cluster.lag('replica-1', 4_000)
+  const urls = ['--primary', cluster.url('primary'), '--replica', cluster.url('replica-1')]
+
+  const { code, stdout, stderr } = await broken.run(['verify', ...urls, ...LIGHT, '--duration', '6'])
+
+  expect(stderr).toMatch(
+    /^The guarantee does not hold: \d+ violations in \d+ reads through Tidemark\. That must never happen\.\n$/,
+  )
+  expect(code).toBe(1)
+  expect(stdout).toMatch(/^(?!control)[^:]+\S {2,}\d+ +\d+ +[1-9]\d* /m)
+  // What does not go by that rule is not blamed.
+  expect(stdout).toMatch(/^rung primary {2,}\d+ +\d+ +0 /m)
+  expect(stdout).toMatch(/^[a-z -]+\d?: read-your-writes: operation \d+ of session .* wrote .*, which does not include it$/m)
+  expect(stdout).toMatch(/^latest, [a-z ]+: latest: operation \d+ of session .*, the writer.* wrote /m)
 })
