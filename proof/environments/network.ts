@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { type AddressInfo, createServer } from 'node:net'
 import { withPort } from '../../test/support/database.js'
-import { type PgBouncerOptions, startPgBouncer } from '../../test/support/pgbouncer.js'
+import { CHEAP_LOGINS, type PgBouncerOptions, startPgBouncer } from '../../test/support/pgbouncer.js'
 import type { Environment } from './environments.js'
 
 /** PgBouncer's default. In session mode, each connection of each pool needs a server connection of its own. */
@@ -26,7 +26,12 @@ export class Network {
     const mode = this.#environment.pooler
     if (mode === 'none') return url
 
-    const settings = { pool_mode: mode, default_pool_size: SERVER_CONNECTIONS[mode], server_connect_timeout: LOGIN_SECONDS }
+    const settings = {
+      ...CHEAP_LOGINS,
+      pool_mode: mode,
+      default_pool_size: SERVER_CONNECTIONS[mode],
+      server_connect_timeout: LOGIN_SECONDS,
+    }
     const pooler = await startPgBouncer(url, { settings, users: this.#users })
     this.#parts.push(pooler)
     return pooler.url

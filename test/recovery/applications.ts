@@ -11,7 +11,7 @@ import { DRIVERS, type Row } from '../rules/table/drivers.js'
 import type { Engine } from '../rules/table/servers.js'
 import { Site } from '../rules/table/site.js'
 import { SECRET } from '../support/database.js'
-import { startPgBouncer } from '../support/pgbouncer.js'
+import { CHEAP_LOGINS, startPgBouncer } from '../support/pgbouncer.js'
 import { MONITOR, type Provider, type Route } from './provider.js'
 
 export interface Request {
@@ -130,7 +130,7 @@ async function proxy(provider: Provider, setup: Setup): Promise<Application> {
   const { writer, reader } = provider.urls('directly')
   const servers = setup.balanced ? { nodes: [writer], balanced: [reader] } : { nodes: [writer, reader] }
   const running = await openProxy({ ...optionsOf(provider, setup), ...servers, port: 0 })
-  const pooler = setup.route === 'directly' ? undefined : await startPgBouncer(running.url, { settings: { auth_type: 'md5' } })
+  const pooler = setup.route === 'directly' ? undefined : await startPgBouncer(running.url, { settings: CHEAP_LOGINS })
   const pool = pgPool((pooler ?? running).url)
   const hasTokens = setup.mode === 'sessions'
 

@@ -7,7 +7,7 @@ import { grantsFor } from '../../src/engines/postgres/server/grants.js'
 import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.js'
 import type { Engine } from '../rules/table/servers.js'
 import { portOf, withPort } from '../support/database.js'
-import { type PgBouncer, startPgBouncer } from '../support/pgbouncer.js'
+import { CHEAP_LOGINS, type PgBouncer, startPgBouncer } from '../support/pgbouncer.js'
 import { Names } from './names.js'
 
 export type Name = 'writer' | 'reader'
@@ -122,7 +122,7 @@ export class Provider {
   }
 
   async #startPooler(url: string): Promise<PgBouncer> {
-    const pooler = await startPgBouncer(url, { users: { [MONITOR.user]: PASSWORD }, settings: { auth_type: 'md5' } })
+    const pooler = await startPgBouncer(url, { users: { [MONITOR.user]: PASSWORD }, settings: CHEAP_LOGINS })
     this.#poolers.push(pooler)
     return pooler
   }

@@ -37,6 +37,12 @@ export interface PgBouncer {
 
 export type Settings = Readonly<Record<string, string | number>>
 
+/**
+ * For tests with hundreds of logins. With SCRAM, PgBouncer and its client both hash the password 4,096 times for each login.
+ * PgBouncer still logs in to the server with SCRAM.
+ */
+export const CHEAP_LOGINS: Settings = { auth_type: 'md5' }
+
 export interface PgBouncerOptions {
   /** What the section [pgbouncer] of its file is to say besides, or instead. */
   readonly settings?: Settings

@@ -8,7 +8,7 @@ import { attach as attachKnex } from '../../../src/orm/knex/index.js'
 import { attach as attachSequelize } from '../../../src/orm/sequelize/index.js'
 import { attach as attachTypeorm } from '../../../src/orm/typeorm/index.js'
 import { openProxy } from '../../../src/proxy/open-proxy.js'
-import { startPgBouncer } from '../../support/pgbouncer.js'
+import { CHEAP_LOGINS, startPgBouncer } from '../../support/pgbouncer.js'
 import type { Servers } from './servers.js'
 
 export interface Application {
@@ -67,7 +67,7 @@ export const APPLICATIONS = {
     const { cluster, kind } = servers
     const proxy = await openProxy({ nodes: cluster.urls.map(url => withLogin(url, login)), port: 0, ...options })
     // By default PgBouncer checks a connection that was idle for 30 s. In an outage its check would wait in the client's place.
-    const settings = { server_check_delay: 3_600 }
+    const settings = { ...CHEAP_LOGINS, server_check_delay: 3_600 }
     const pooler = kind === 'PgBouncer' ? await startPgBouncer(proxy.url, { settings }) : undefined
 
     async function close(): Promise<void> {

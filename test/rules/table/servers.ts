@@ -4,7 +4,7 @@ import { afterAll, beforeAll, describe } from 'vitest'
 import { type Cluster, startCluster, startMysqlCluster } from '../../../src/testing/index.js'
 import { portOf } from '../../support/database.js'
 import { describeFlavor, MYSQL_START_MS } from '../../support/mysql-flavors.js'
-import { type PgBouncer, type PgBouncerOptions, pgBouncerMissing, startPgBouncer } from '../../support/pgbouncer.js'
+import { CHEAP_LOGINS, type PgBouncer, type PgBouncerOptions, pgBouncerMissing, startPgBouncer } from '../../support/pgbouncer.js'
 
 export type ServerKind = 'PostgreSQL' | 'PgBouncer' | 'MySQL'
 export type Engine = 'postgres' | 'mysql'
@@ -71,7 +71,7 @@ function useServers(kind: ServerKind, options: ServerOptions): Servers {
     await cluster.caughtUp()
 
     if (kind !== 'PgBouncer') return
-    const settings = { default_pool_size: MAX_CONNECTIONS / 4, ...options.pooler?.settings }
+    const settings = { ...CHEAP_LOGINS, default_pool_size: MAX_CONNECTIONS / 4, ...options.pooler?.settings }
     for (const node of cluster.nodes) poolers.set(node, await startPgBouncer(cluster.url(node), { ...options.pooler, settings }))
   }, MYSQL_START_MS)
 
