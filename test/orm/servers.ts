@@ -16,6 +16,7 @@ const SQL = {
     sleep: 'SELECT pg_sleep(100) FROM here',
     sleepers: "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'",
     leaveState: "SET application_name = 'left behind'",
+    findState: "SELECT node FROM here WHERE current_setting('application_name') = 'left behind'",
   },
   mysql: {
     setZone: "SET time_zone = '+08:00'",
@@ -23,6 +24,7 @@ const SQL = {
     sleep: 'SELECT sleep(100) FROM here',
     sleepers: "SELECT 1 FROM information_schema.processlist WHERE state = 'User sleep'",
     leaveState: 'SET @left_behind = 1',
+    findState: 'SELECT node FROM here WHERE @left_behind = 1',
   },
 }
 

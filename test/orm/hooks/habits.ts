@@ -1,4 +1,5 @@
 /** The ways in which applications write a hook that nobody awaits. Each row runs on the plain ORM too. */
+import { AsyncResource } from 'node:async_hooks'
 import type { EventEmitter } from 'node:events'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import type { Connection } from '../../../src/orm/attach/orm-engine.js'
@@ -91,14 +92,21 @@ function testSetUp(servers: Servers, apps: Apps): void {
     if (app.db) await expectOnReplica(app.db, () => app.query(sql.noon), { noon: '20' })
   })
 
-  test.for(['plain', 'attached'] as const)('a listener that also queries through the pool comes to rest: %s', async kind => {
+  test.for([
+    ['plain', 1],
+    ['attached', 1],
+    ['attached', 3],
+  ] as const)('a listener that also queries through the pool comes to rest: %s, a chain of %i', async ([kind, length]) => {
     const app = await apps[kind]()
+    const sendChain = async () => {
+      for (let sent = 0; sent < length; sent++) await app.query(sql.leaveState)
+    }
     const queries: Promise<unknown>[] = []
     let isOver = false
     await app.listen(connection => {
       ;(connection as unknown as EventEmitter).on('error', () => {})
       connection.query(sql.setZone, () => {})
-      if (!isOver && queries.length < MAX_CALLS) queries.push(app.query(sql.leaveState))
+      if (!isOver && queries.length < MAX_CALLS) queries.push(sendChain())
     })
 
     await app.query(sql.leaveState)
@@ -113,6 +121,30 @@ function testSetUp(servers: Servers, apps: Apps): void {
     expect(queries.length).toBeGreaterThan(0)
     expect(queries.length).toBeLessThan(MAX_CALLS)
     expect(await app.query(sql.noon)).toEqual(AT_NOON)
+  })
+
+  test('a job that a repeated listener has scheduled leaves no state to others', async () => {
+    const app = await apps.attached()
+    const known = new Set<unknown>()
+    let job: (() => Promise<unknown>) | undefined
+    await app.listen(connection => {
+      // On PostgreSQL, each call may get another wrapper of the connection.
+      const id = Reflect.get(connection, 'processID') ?? connection
+      // Like a timer, the job inherits the listener's async context.
+      const scheduled = known.has(id) ? AsyncResource.bind(() => app.query(sql.leaveState)) : undefined
+      known.add(id)
+      connection.query(sql.setZone, () => {
+        job ??= scheduled
+      })
+    })
+    await expect.poll(() => app.query(sql.leaveState).then(() => job)).toBeDefined()
+    // The setup ends a few turns of the event loop after its last statement.
+    for (let trip = 0; trip < 20; trip++) await servers.cluster.query('primary', 'SELECT 1')
+
+    await job!()
+
+    const found = await Promise.all(Array.from({ length: 10 }, () => app.query(sql.findState)))
+    expect(found.flat()).toEqual([])
   })
 }
 
