@@ -68,15 +68,20 @@ const withLag = result => ({ ...result, rows: result.rows.filter(({ lagMs }) => 
 /** So are those of the build given with `--baseline`. */
 const withoutBaseline = (result, list) => ({ ...result, [list]: result[list].filter(({ baseline }) => baseline === undefined) })
 
-/** The README's chart, and the costs below it. */
+/** The README's opening: the default mode's saving together with its price. */
+const trade = (saved, paid) => `${savingSentence(saved)}\n${costSentence(withoutBaseline(paid, 'series'))}`
+
+/** The README's chart, and the benchmark that each of its figures comes from. */
 function headline(saved, paid) {
   const rounds = saved.rounds === 1 ? 'one round' : `${saved.rounds} rounds`
-  const ofCosts = measuredOn(paid) === measuredOn(saved) ? '' : ` The costs: ${measuredOn(paid)}.`
+  const setupOfCosts = measuredOn(paid) === measuredOn(saved) ? 'with the same setup' : `with ${measuredOn(paid)}`
   return [
     unleashImage(saved, 'docs/pictures/unleash.svg'),
-    costSentence(withoutBaseline(paid, 'series')),
-    `${measuredOn(saved)}, [${rounds}](bench/README.md#unleash).${ofCosts}`,
-  ].join('\n\n')
+    '',
+    `The chart and the saving above come from [\`npm run bench -- unleash\`](bench/README.md#unleash), in ${rounds}:`,
+    `${measuredOn(saved)}.`,
+    `The application's cost comes from [\`npm run bench -- unleash-cost\`](docs/performance.md#offload-and-latency), ${setupOfCosts}.`,
+  ].join('\n')
 }
 
 function fill(page, name, text) {
@@ -92,7 +97,7 @@ for (const [name, format] of Object.entries(SUMMARIES)) {
   const result = resultOf(name)
   fill('performance.md', name, `${format(result)}\n\n${where(result, `data/${name}.json`)}`)
 }
-fill('../README.md', 'saving', savingSentence(resultOf('unleash')))
+fill('../README.md', 'saving', trade(resultOf('unleash'), resultOf('unleash-cost')))
 fill('../README.md', 'unleash', headline(resultOf('unleash'), resultOf('unleash-cost')))
 writeFileSync('pictures/unleash.svg', unleashPicture(resultOf('unleash')))
 writeFileSync('pictures/relief.svg', reliefPicture(withLag(resultOf('relief'))))

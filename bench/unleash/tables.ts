@@ -24,8 +24,12 @@ function tableOf(phase: Phase, rows: readonly Row[]): string {
 export function savingSentence(result: Result): string {
   const sessions = (phase: Phase) => currentRows(result, phase).find(({ mode }) => mode === 'sessions')!
   const missed = PHASES.reduce((sum, phase) => sum + sessions(phase).missed, 0)
-  const writes = missed === 0 ? 'with no missed write' : `but missed ${missed} of the writes`
-  return `Under Unleash, a feature flag server, it [cut the primary's CPU to ${percent(sessions('low').primary.median)}](#what-it-saves) ${writes}.`
+  const saving = `cut the primary's CPU from 100 % to ${percent(sessions('low').primary.median)}`
+  const writes = missed === 0 ? 'and every user saw their own writes' : `but users missed ${missed} of their own writes`
+  return [
+    `We ran Unleash, an open source feature flag server, with one replica and ${lagOf(LAGS_MS.low)}.`,
+    `Tidemark's default mode, sessions, **[${saving}](#what-it-saves),** ${writes}.`,
+  ].join('\n')
 }
 
 /** One table per lag, and the size of the run. */

@@ -32,19 +32,17 @@ test("the README's opening has the default mode's figure, and admits a write tha
   const sessions = turn('sessions', { primaryCpu: 80 })
   const opening = (last: Turn) => savingSentence({ turns: [turn(PLAIN), turn('commit wait'), last] } as unknown as Result)
 
-  expect(opening(sessions)).toMatch(/to 40 %.* with no missed write/)
-  expect(opening({ ...sessions, spike: { ...USUAL, missed: 2 } })).toMatch(/to 40 %.* but missed 2 of the writes/)
+  expect(opening(sessions)).toMatch(/10 ms lag.*sessions.* to 40 %.* every user saw their own writes/s)
+  expect(opening({ ...sessions, spike: { ...USUAL, missed: 2 } })).toMatch(/to 40 %.* but users missed 2 of their own writes/)
 })
 
-test('the chart grows by the rows of the two pools, and its alternative text has their figure', () => {
-  const without = [turn(PLAIN), turn(UNCHECKED), turn('sessions', { primaryCpu: 80 })]
-  const turns = [...without, turn('two pools', { primaryCpu: 60 }), turn('two pools, Redis store', { primaryCpu: 46 })]
-  const chartOf = (turns: Turn[]) => picture({ turns } as unknown as Result)
-  const heightOf = (turns: Turn[]) => Number(/ height="(\d+)"/.exec(chartOf(turns))?.[1])
+test("the chart has the control and the library's modes, with the default first, and its alternative text has their figures", () => {
+  const modes = [turn('two pools', { primaryCpu: 60 }), turn('two pools, Redis store'), turn('sessions', { primaryCpu: 80 })]
+  const result = { turns: [turn(PLAIN), turn(UNCHECKED), ...modes] } as unknown as Result
 
-  expect(chartOf(turns)).toContain('Tidemark: two pools, Redis store')
-  expect(heightOf(turns)).toBeGreaterThan(heightOf(without))
-  expect(image({ turns } as unknown as Result, 'chart.svg')).toContain('lag: sessions 40 %, two pools 30 %.')
+  const labels = picture(result).match(/(?<=>)(Tidemark: |a replica|always)[^<]*/g)
+  expect(labels).toEqual([UNCHECKED, 'Tidemark: sessions', 'Tidemark: two pools'])
+  expect(image(result, 'chart.svg')).toContain('lag: sessions 40 %, two pools 30 %.')
 })
 
 test('a baseline runs the rows of the two pools only if it has them', () => {
