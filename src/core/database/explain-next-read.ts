@@ -6,6 +6,7 @@
 import type { Cluster } from '../cluster/cluster.js'
 import { withFloor } from '../execution/floors.js'
 import { needsPrimaryForFloor, withPrimaryLast } from '../read/read-request.js'
+import type { Regions } from '../regions/regions.js'
 import { type Explanation, explainRead } from '../routing/explain.js'
 import { fenceOf } from '../routing/fence.js'
 import type { Ladder } from '../routing/ladder.js'
@@ -33,6 +34,7 @@ const OPTIONS: Kinds<ExplainOptions> = { user: SESSION_OPTIONS.user, ladder: LAD
 export interface ExplainContext {
   readonly cluster: Cluster
   readonly router: Router
+  readonly regions: Regions | undefined
   readonly sessions: SessionContext
   readonly ladder: Ladder
   /** How old the known state of the servers is, in milliseconds. 0 unless the process is idle. */
@@ -53,6 +55,7 @@ export function explainNextRead(token: string | undefined, options: ExplainOptio
   const { ladder = context.ladder } = options
 
   const reader = readerOf(token, userOf(options.user), sessions)
+  const awaitsRegion = context.regions?.assumeArrived(reader.causal)
   const fence = withFloor(fenceOf(reader.causal.here, reader.guarantee, cluster), reader, cluster, undefined)
   const explained = explainRead(router, needsPrimaryForFloor(fence, ladder) ? withPrimaryLast(ladder) : ladder, fence)
 
@@ -61,6 +64,8 @@ export function explainNextRead(token: string | undefined, options: ExplainOptio
   const sentences = [
     rejection !== undefined && `The token is rejected (${rejection}) and treated as missing.`,
     explained.needs,
+    awaitsRegion &&
+      "The read also needs the user's writes from other regions, whose arrival was not queried here. If they are missing, it waits for them or goes to their region.",
     fence.floor === 'dropped' &&
       'Without a primary, it may miss rows that a redirect has seen, so its outcome would be eventual.',
     isTokenless(guarantee) &&

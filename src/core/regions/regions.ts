@@ -36,7 +36,7 @@ import type { OperatorLog } from '../events/operator-log.js'
 import { Position, type PositionEntry } from '../position/position.js'
 import { splitTimeline } from '../position/timeline.js'
 import { isAppliedOnAll, type WritePolicy } from '../routing/write-policy.js'
-import { type HeardFromRemote, SOMEWHERE } from '../session/causal-history.js'
+import { type CausalHistory, type HeardFromRemote, SOMEWHERE } from '../session/causal-history.js'
 import type { RegionWait } from '../session/served-reads.js'
 import type { Session, SessionOptions, Tokens } from '../session/session.js'
 import type { Clock } from '../support/clock.js'
@@ -191,6 +191,20 @@ export class Regions {
     return !remote.isZero && this.#arrivals.find(remote, lineage) === undefined
   }
 
+  /**
+   * @internal For `explain()`, which queries no server: makes `causal` need a position of this region in place of those of other
+   * regions. Returns whether that is only an assumption, which a real read would have to check first.
+   */
+  assumeArrived(causal: CausalHistory): boolean {
+    const { system, lineage } = this.#options.cluster
+    const all = remoteIn(causal.history, system)
+    const remote = all.without(this.#orphansIn(all))
+    const here = remote.isZero ? Position.zero : this.#arrivals.find(remote, lineage)
+
+    causal.arrived(remote.join(SOMEWHERE), here ?? this.#arrivals.latest(lineage), true)
+    return here === undefined || causal.isUnsureOfRemote
+  }
+
   /** @internal See {@link Missing.isUnsure}. */
   isUnsure(session: Session): boolean {
     const { cluster } = this.#options
@@ -284,6 +298,15 @@ export class Regions {
     return this.#options.others.every(other => other.isReachable || !entries.some(({ lineage }) => other.writes(lineage)))
   }
 
+  /** The writes that will never arrive, because their region is not configured any more. */
+  #orphansIn(remote: Position): Position {
+    const { others } = this.#options
+    // With no other regions configured, any history may belong to a region that is not known here.
+    const isOfNobody = ({ lineage }: PositionEntry) => others.length > 0 && others.every(other => other.writes(lineage) === false)
+    // A region that was removed may have sent its writes before.
+    return this.#arrivals.missingOf(Position.of(remote.entries.filter(isOfNobody)))
+  }
+
   /** Asks the other regions where a session's writes are now. `isUnsure`: there may be more than `remote`. */
   async #queryRegions(remote: Position, isUnsure: boolean): Promise<RemoteResponses> {
     const { others } = this.#options
@@ -295,10 +318,7 @@ export class Regions {
         return { written, located: other.isReachable ? await other.locate(written, isUnsure) : undefined }
       }),
     )
-    // With no other regions configured, any history may belong to a region that is not known here.
-    const isOfNobody = ({ lineage }: PositionEntry) => others.length > 0 && others.every(other => other.writes(lineage) === false)
-    // A region that was removed may have sent its writes before.
-    let lost = this.#arrivals.missingOf(Position.of(remote.entries.filter(isOfNobody)))
+    let lost = this.#orphansIn(remote)
     let [moved, movedTo, upTo] = [Position.zero, Position.zero, Position.zero]
     for (const { written, located } of answers) {
       if (located === undefined) continue

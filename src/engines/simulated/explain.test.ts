@@ -1,5 +1,6 @@
 /** `explain()` must name the server that a session with the same token reads from. */
 import { describe, expect, test } from 'vitest'
+import { twoRegions } from '../../../test/engines/simulated-regions.js'
 import { simulatedWorld } from '../../../test/engines/simulated-world.js'
 import { notReady } from '../../core/routing/degrade.js'
 import { replica } from '../../core/routing/replica.js'
@@ -86,4 +87,21 @@ test("a user's token counts if no user is given, and is rejected for another use
 
   await expectBoth('a', token)
   expect(db.core.explain(token, { user: 'bob' }).needs).toMatch(/^The token is rejected/)
+})
+
+describe('a write in another region', () => {
+  test('needs a position of this region once it is known to have arrived, and is never called lost', async () => {
+    const { eu, us, read, write, pass } = await twoRegions()
+    const author = eu.session()
+    await write(author, 'photo', 'new')
+    const token = author.token()
+
+    const before = us.core.explain(token).needs
+    await pass(3_000)
+    expect(await read(us.session(token), 'photo')).toBe('new')
+
+    expect(before).toContain('writes from other regions, whose arrival was not queried here')
+    expect(before).not.toContain('lost')
+    expect(us.core.explain(token).needs).toMatch(/^It needs a server that has applied [^.]*\.$/)
+  })
 })

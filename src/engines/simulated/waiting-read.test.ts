@@ -62,8 +62,11 @@ test("with lostWrites: 'error', that report is the read's error", async () => {
   await expect(readThroughPromotion()).rejects.toMatchObject({ name: 'LostWriteError', verdict: 'possibly-lost' })
 })
 
-test('a server that never sends its history holds only the reads that need it, and for one login', async () => {
-  const { db, author, clock, during, pass, failOver } = await afterWrite({})
+test.each([
+  { connectTimeoutMs: LOGIN_MS, heldMs: LOGIN_MS },
+  { connectTimeoutMs: 60_000, heldMs: 5_000 },
+])('a server that never sends its history holds only the reads that need it, for $heldMs ms', async ({ heldMs, ...config }) => {
+  const { db, author, clock, during, pass, failOver } = await afterWrite(config)
   db.core.executor.context.engine.history = (_node, _timelineId, timeoutMs) =>
     new Promise(resolve => clock.setTimer(() => resolve(undefined), timeoutMs))
 
@@ -78,7 +81,7 @@ test('a server that never sends its history holds only the reads that need it, a
   const [visitorMs, abortedMs, authorMs] = await during(() => Promise.all(reads.map(timed)))
 
   expect(Math.max(visitorMs!, abortedMs!)).toBeLessThan(300)
-  expect(authorMs).toBeGreaterThan(LOGIN_MS - 100)
-  expect(authorMs).toBeLessThan(LOGIN_MS + 100)
+  expect(authorMs).toBeGreaterThan(heldMs - 100)
+  expect(authorMs).toBeLessThan(heldMs + 100)
   expect(author.lastOutcome?.possiblyLost).toBe(true)
 })
