@@ -28,13 +28,19 @@ export function workKindDetector(): () => WorkKind {
   }
 }
 
+/**
+ * In a bundle, this file's own URL may be that of the build machine, so it is the last resort. The running program is Next.js or
+ * imports it, unless it is a process manager's wrapper. PM2 names the real program, and others start in its directory.
+ */
 function loadWorkUnits(): WorkUnits {
-  try {
-    // The running program is Next.js, or imports it. In a bundle, this file's own URL may be that of the build machine.
-    return process.getBuiltinModule('node:module').createRequire(process.argv[1]!)(WORK_UNITS)
-  } catch {
-    return requirePeer(WORK_UNITS, 'tidemark/next')
+  for (const from of [process.argv[1], process.env.pm_exec_path, `${process.cwd()}/`]) {
+    try {
+      if (from) return process.getBuiltinModule('node:module').createRequire(from)(WORK_UNITS)
+    } catch {
+      // Next.js is not installed there.
+    }
   }
+  return requirePeer(WORK_UNITS, 'tidemark/next')
 }
 
 /** `flushHeaders`, the body, and a few pieces more. A longer body must feel the client's back pressure. */
