@@ -1,5 +1,6 @@
 import { IN_SYNC_MUTANTS } from './in-sync.js'
 import { INTERRUPTION_MUTANTS } from './interruptions.js'
+import { KEY_CLIENT_MUTANTS } from './key-clients.js'
 import type { SourceMutant } from './mutant.js'
 import { PLANNER_MUTANTS } from './planner.js'
 import { PROXY_MUTANTS } from './proxy.js'
@@ -13,6 +14,7 @@ import { WITH_OPTIONS_MUTANTS } from './with-options.js'
 export const MUTANTS: readonly SourceMutant[] = [
   ...IN_SYNC_MUTANTS,
   ...INTERRUPTION_MUTANTS,
+  ...KEY_CLIENT_MUTANTS,
   ...PLANNER_MUTANTS,
   ...PROXY_MUTANTS,
   ...REQUEST_MUTANTS,

@@ -10,6 +10,8 @@ export class ServedReads {
   last: Outcome | undefined
   /** Whether some read got a weaker guarantee than it had asked for. */
   gaveLess = false
+  /** Whether some read was not sent through `db.primary.pool`. */
+  hasUsedOtherPool = false
   /** Every read has seen at least the state at this position. `null`: not known for some read. */
   at: Position | null | undefined
   staleMs = 0

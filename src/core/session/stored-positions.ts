@@ -12,6 +12,7 @@ import { DEFAULT_NAME } from '../events/events.js'
 import { Position } from '../position/position.js'
 import type { Clock, Timer } from '../support/clock.js'
 import { settleWithin } from '../support/settle-within.js'
+import { EarlyReads } from './early-reads.js'
 import { MarkReader } from './mark-reader.js'
 import { MarkWriter } from './mark-writer.js'
 import { StoreBacklog } from './store-backlog.js'
@@ -37,6 +38,7 @@ export interface StoredPositionsOptions {
 }
 
 export class StoredPositions {
+  readonly earlyReads: EarlyReads
   readonly #store: TokenStore
   readonly #clock: Clock
   readonly #timeoutMs: number
@@ -52,6 +54,7 @@ export class StoredPositions {
   #isClosed = false
 
   constructor(store: TokenStore, clock: Clock, timeoutMs: number, { db = DEFAULT_NAME, log, mark }: StoredPositionsOptions = {}) {
+    this.earlyReads = new EarlyReads(log)
     this.#store = store
     this.#clock = clock
     this.#timeoutMs = timeoutMs
