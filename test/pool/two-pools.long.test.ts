@@ -1,12 +1,14 @@
 /** The code around an application's two pools keeps working. `test/rules/two-pools` has their routing. */
 import pg from 'pg'
-import { describe, expect, onTestFinished, test } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { tidemark as onMysql } from '../../src/engines/mysql/index.js'
 import { tidemark as onPostgres, type Tidemark } from '../../src/engines/postgres/index.js'
 import { startCluster } from '../../src/testing/index.js'
 import { describeEachEngine, newId, REPLICA, WHERE } from '../orm/servers.js'
 import { type Client, DRIVERS } from '../rules/table/drivers.js'
 import { openDatabase, portOf, until } from '../support/database.js'
+import { freezableClock } from '../support/freezable-clock.js'
+import { lock, untilBlocked } from '../support/locks.js'
 import { onReplica } from '../support/replicas.js'
 
 const REFUSAL = 'Send it through db.primary.pool'
@@ -123,6 +125,52 @@ describeEachEngine(
 
       await end(db[second].pool)
       expect(db.partsForAdapter().isClosed).toBe(true)
+    })
+
+    test('the first end() waits for a running statement', async () => {
+      const db = await open()
+      const unlock = await lock(servers, 'notes')
+      onTestFinished(async () => void (await unlock()))
+      const text = insert()
+      const writing = driver.query(db.primary.pool, text)
+      await untilBlocked(servers, [text])
+
+      const onEnd = vi.fn()
+      const ended = end(db.primary.pool).then(onEnd)
+      await driver.query(db.replica.pool, 'SELECT 1')
+      expect(onEnd).not.toHaveBeenCalled()
+
+      await Promise.all([unlock(), writing, ended])
+    })
+
+    test("the first end() waits for a checked-out client only where the driver's does", async () => {
+      const db = await open()
+      const [client, other] = [await driver.checkOut(db.primary.pool), await driver.checkOut(db.replica.pool)]
+      onTestFinished(other.release)
+      await client.query('BEGIN')
+
+      const onEnd = vi.fn()
+      const ended = end(db.primary.pool).then(onEnd)
+      if (engine === 'postgres') {
+        await driver.query(db.replica.pool, WHERE)
+        await client.query(insert())
+        await client.query('COMMIT')
+        expect(onEnd).not.toHaveBeenCalled()
+        client.release()
+      }
+
+      await ended
+    })
+
+    test('a client that is never released holds the first end() only until the database has closed', async () => {
+      const clock = freezableClock()
+      const db = await open({ clock })
+      await db.session().run(() => driver.checkOut(db.replica.pool))
+
+      const ended = Promise.all([end(db.replica.pool), end(db.primary.pool)])
+      clock.freeze(5_000)
+
+      await expect(ended).resolves.toHaveLength(2)
     })
 
     test('both work without a replica, and the replica pool still refuses a write', async () => {

@@ -2,6 +2,7 @@ import type * as mysql from 'mysql2'
 import type pg from 'pg'
 import Cursor from 'pg-cursor'
 import { expect, onTestFinished, test } from 'vitest'
+import { type Clock, systemClock } from '../../src/core/support/clock.js'
 import { SECRET } from '../support/database.js'
 import { freezableClock } from '../support/freezable-clock.js'
 import { PATIENCE_MS } from '../support/patience.js'
@@ -16,6 +17,7 @@ const schema = (engine: Engine) => [
 const INSERT = { postgres: 'INSERT INTO nights VALUES ($1, $2, $3)', mysql: 'INSERT INTO nights VALUES (?, ?, ?)' }
 const ECHO = { postgres: 'SELECT $1::bytea AS code', mysql: 'SELECT ? AS code' }
 const CLOSE_MS = { postgres: 5_000, mysql: 30_000 }
+const ENDED = { postgres: 'Cannot use a pool after calling end on the pool', mysql: 'Pool is closed.' }
 
 type Send = (sql: string, values: unknown[]) => Promise<unknown>
 
@@ -168,6 +170,56 @@ describeRule('a checked-out client', { except, schema }, servers => {
       if (engine === 'postgres') client.release()
       await Promise.all([...writes, ended])
     })
+
+    expect(await servers.cluster.query('primary', `SELECT id FROM notes WHERE id = ${id}`)).toHaveLength(1)
+  })
+
+  test('finishes its transaction while the closing database refuses new work on every path', async () => {
+    const db = await open(servers)
+    const session = db.session()
+    const client = await driver.checkOut(session.pool)
+    const [id, refused] = [newId(), `INSERT INTO notes VALUES (${newId()})`]
+    await client.query('BEGIN')
+
+    const closed = db.close()
+    const pools = [db.pool, session.pool, db.background.pool, db.eventual.pool, db.primary.pool, db.replica.pool]
+    const results = await Promise.allSettled([
+      ...pools.flatMap(pool => [driver.query(pool, 'SELECT 1'), driver.checkOut(pool).then(late => late.release())]),
+      db.eventual.query('SELECT 1'),
+      session.query(refused),
+      session.transaction(({ query }) => query(refused)),
+    ])
+    await client.query(`INSERT INTO notes VALUES (${id})`)
+    await client.query('COMMIT')
+    client.release()
+    await closed
+
+    expect(results.map(result => result.status === 'rejected' && result.reason.message)).toEqual(Array(15).fill(ENDED[engine]))
+    expect(await servers.cluster.query('primary', `SELECT id FROM notes WHERE id = ${id}`)).toHaveLength(1)
+  })
+
+  test('that gets its connection late during close() has time to commit', async () => {
+    // From the call of close() on, time stands still, and only the test ends a time limit.
+    const limits: (() => void)[] = []
+    let stoppedAt: number | undefined
+    const setTimer: Clock['setTimer'] = (callback, delayMs, options) => {
+      if (stoppedAt === undefined || delayMs < 5_000) return systemClock.setTimer(callback, delayMs, options)
+      limits.push(callback)
+      return { cancel() {} }
+    }
+    const db = await open(servers, { clock: { ...systemClock, setTimer, now: () => stoppedAt ?? systemClock.now() } })
+    const client = await driver.checkOut(db.session().pool)
+    const id = newId()
+
+    stoppedAt = systemClock.now()
+    const closed = db.close()
+    stoppedAt += 5_000
+    await client.query('BEGIN')
+    limits[0]!()
+    await client.query(`INSERT INTO notes VALUES (${id})`)
+    await client.query('COMMIT')
+    client.release()
+    await closed
 
     expect(await servers.cluster.query('primary', `SELECT id FROM notes WHERE id = ${id}`)).toHaveLength(1)
   })

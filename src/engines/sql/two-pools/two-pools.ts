@@ -9,6 +9,7 @@ import type { Cluster } from '../../../core/cluster/cluster.js'
 import type { Node } from '../../../core/node/node.js'
 import type { PoolKind } from '../dialect.js'
 import type { SqlNodeSpec } from '../node-specs.js'
+import { OpenWork } from '../open-work.js'
 import type { PoolSide } from './pool-options.js'
 import { checkLogins, type Login } from './refusals.js'
 
@@ -27,12 +28,15 @@ export interface SharedNode {
 }
 
 export class TwoPools {
+  readonly work: Readonly<Record<PoolSide, OpenWork>> = { primary: new OpenWork(), replica: new OpenWork() }
   readonly #nodes: () => readonly SharedNode[]
   readonly #close: () => Promise<void>
   /** The pool whose listeners have set up each node's connections. */
   readonly #sides = new WeakMap<Node, PoolSide>()
   readonly #used = new Set<PoolSide>()
   readonly #ended = new Set<PoolSide>()
+  #closed: Promise<void> | undefined
+  #onClosed = () => {}
 
   constructor(nodes: () => readonly SharedNode[], close: () => Promise<void>) {
     this.#nodes = nodes
@@ -42,6 +46,7 @@ export class TwoPools {
   /** Call it for each opening of the database. */
   follow(cluster: Cluster): void {
     this.#used.clear()
+    this.#closed = new Promise(resolve => (this.#onClosed = resolve))
     cluster.onChange(() => this.#used.size > 0 && this.#updateNodes())
   }
 
@@ -59,10 +64,18 @@ export class TwoPools {
     if (this.#used.has('replica')) checkLogins([...this.#nodes().map(({ spec }) => spec), joining])
   }
 
-  /** The database closes with the second pool. */
+  /**
+   * The database closes with the second pool. The first waits for its own work, which may still need the other pool. As in the
+   * drivers, that wait has no time limit, but it ends when the database has closed.
+   */
   async end(side: PoolSide): Promise<void> {
     this.#ended.add(side)
-    if (this.#ended.size === 2) await this.#close()
+    await (this.#ended.size === 2 ? this.#close() : Promise.race([this.work[side].ended(), this.#closed]))
+  }
+
+  /** Call it when the database begins to close. */
+  followClose(closed: Promise<void>): void {
+    closed.then(this.#onClosed, this.#onClosed)
   }
 
   /** After a promotion, open connections have the other pool's setup, which may even have made them read-only. */
