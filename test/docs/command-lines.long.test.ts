@@ -54,6 +54,11 @@ test('docs/reference/cli.md lists all commands', () => {
   expect(listed.sort()).toEqual(COMMANDS.map(({ name }) => name).sort())
 })
 
+test("docs/reference/cli.md has the proxy's options as its help prints them", async () => {
+  const options = /^Options:.*/ms.exec(await helpOf('tidemark proxy'))![0]
+  expect(readFileSync(join(PROJECT, 'docs/reference/cli.md'), 'utf8')).toContain(options)
+})
+
 test.each([...new Set(commandLines.map(({ command }) => command))])('%s takes what the documentation gives it', async command => {
   const help = await helpOf(command)
   expect(help).toMatch(/^Usage: /m)

@@ -63,8 +63,8 @@ export interface TokenStore {
    * A reporter repeats `true` every ten seconds. After a minute of silence, the process counts as dead, and its missing
    * positions as lost. Then `expire` forgets all users, and this reporter.
    *
-   * Optional. It protects only processes that do not read Tidemark's mark on the primary: those of release 0.5.0, and
-   * those without the mark's table.
+   * Optional. It protects only processes that do not read Tidemark's mark on the primary, such as those without the
+   * mark's table.
    */
   incomplete?(reporter: string, isIncomplete: boolean): Promise<void>
   /**
