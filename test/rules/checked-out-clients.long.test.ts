@@ -116,16 +116,33 @@ describeRule('a checked-out client', { except, schema }, servers => {
     client.release()
   })
 
+  test("leaves a waiting statement's instances and serializers to the driver", async () => {
+    const amounts = new WeakMap<object, number>()
+    class Money {
+      currency = 'EUR'
+      toJSON(): string {
+        return `${amounts.get(this)} ${this.currency}`
+      }
+    }
+    const order = { price: new Money(), due: Object.assign(new Date(0), { toJSON: () => 'in March' }) }
+    amounts.set(order.price, 12)
+
+    const client = await driver.checkOut((await open(servers)).session().pool)
+    const { query, execute = query } = sendersOf(engine, client)
+    const room = newId()
+    await execute!(INSERT[engine], [room, null, order])
+    const [saved] = await client.query(`SELECT code FROM nights WHERE room = ${room}`)
+    client.release()
+
+    expect(JSON.parse(String(saved!.code))).toEqual({ price: '12 EUR', due: 'in March' })
+  })
+
   test('copies values only if their statement waits', async () => {
     const client = await driver.checkOut((await open(servers)).session().pool)
     let copies = 0
-    class CountedBytes extends Uint8Array {
-      override slice(): Uint8Array<ArrayBuffer> {
-        copies++
-        return Uint8Array.from(this)
-      }
-    }
-    const insert = () => sendersOf(engine, client).query!(INSERT[engine], [0, null, new CountedBytes(1)])
+    // Only a copy reads this getter, because the drivers ignore symbols.
+    const counted = Object.defineProperty({}, Symbol('counter'), { enumerable: true, get: () => copies++ })
+    const insert = () => sendersOf(engine, client).query!(INSERT[engine], [0, null, counted])
     await client.query('BEGIN')
     await insert()
 

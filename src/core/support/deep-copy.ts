@@ -26,32 +26,25 @@ export function deepCopy<T>(value: T, copies = new Map<object, object>()): T {
   if (Buffer.isBuffer(value)) return Buffer.from(value) as T
   if (types.isTypedArray(value)) return value.slice() as T
 
-  if (!isCopyable(value)) throw new TypeError(`an instance of ${value.constructor?.name} cannot be copied`)
-
   const copy: object = Object.setPrototypeOf(emptyLike(value), Object.getPrototypeOf(value))
   copies.set(value, copy)
   fill(copy, value, part => deepCopy(part, copies))
   return copy as T
 }
 
-/** Whether {@link fill} can reach all of an object's state. */
-export function isCopyable(value: object): boolean {
-  if (Array.isArray(value) || types.isMap(value) || types.isSet(value)) return true
+function emptyLike(value: object): object {
+  if (Array.isArray(value)) return []
+  if (types.isMap(value)) return new Map()
+  if (types.isSet(value)) return new Set()
 
   const prototype = Object.getPrototypeOf(value)
   // An emitter is a live resource, such as the connection of an ORM's model.
   const isLive = value instanceof EventEmitter || (types.isProxy(value) && !isPlain(prototype))
-  return !isLive && !hasHiddenState(prototype)
+  if (isLive || hasHiddenState(prototype)) throw new TypeError(`an instance of ${value.constructor?.name} cannot be copied`)
+  return {}
 }
 
-export function emptyLike(value: object): object {
-  if (Array.isArray(value)) return []
-  if (types.isMap(value)) return new Map()
-  return types.isSet(value) ? new Set() : {}
-}
-
-/** Gives `copy` the entries and properties of `original`, each through `copyOf`. */
-export function fill(copy: object, original: object, copyOf: (part: unknown) => unknown): void {
+function fill(copy: object, original: object, copyOf: (part: unknown) => unknown): void {
   if (types.isMap(original) && types.isMap(copy)) for (const [key, item] of original) copy.set(copyOf(key), copyOf(item))
   if (types.isSet(original) && types.isSet(copy)) for (const item of original) copy.add(copyOf(item))
 

@@ -1,11 +1,8 @@
+import { runInNewContext } from 'node:vm'
 import { expect, test } from 'vitest'
 import { copyValues } from './copy-values.js'
 
-test('a copy keeps every kind of value as it was', () => {
-  class Point {
-    x = 1
-    toPostgres = (): string => 'point'
-  }
+test('a copy of built-in data does not change with the original', () => {
   const create = () => ({
     date: new Date(1),
     bytes: Buffer.from([1]),
@@ -14,19 +11,30 @@ test('a copy keeps every kind of value as it was', () => {
     rows: [[1]],
     set: new Set([1]),
     map: new Map([['a', { n: 1 }]]),
-    point: new Point(),
+    bare: Object.assign(Object.create(null), { n: 1 }),
+    frozen: Object.freeze({ list: [1] }),
+    parsed: JSON.parse('{ "__proto__": { "n": 1 } }'),
   })
   const values = create()
 
   const copy = copyValues(values)
   values.date.setTime(2)
-  values.bytes[0] = values.numbers[0] = values.rows[0]![0] = values.map.get('a')!.n = values.point.x = 2
+  values.bytes[0] = values.numbers[0] = values.rows[0]![0] = values.map.get('a')!.n = 2
+  values.bare.n = values.frozen.list[0] = Reflect.get(values.parsed, '__proto__').n = 2
   values.view.setUint8(0, 2)
   values.set.add(2)
 
-  expect(copy).toMatchObject({ ...create(), view: {}, point: { x: 1 } })
-  expect(copy.view.getUint8(0)).toBe(1)
-  expect(copy.point).toBeInstanceOf(Point)
+  expect({ ...copy, view: copy.view.getUint8(0) }).toStrictEqual({ ...create(), view: 1 })
+  expect(Object.getPrototypeOf(copy.bare)).toBe(null)
+})
+
+test("data of another realm, such as Jest's, is copied too", () => {
+  const rows = runInNewContext('[{ day: new Date(1) }]')
+
+  const copy = copyValues(rows)
+  rows[0].day.setTime(2)
+
+  expect(copy[0].day.getTime()).toBe(1)
 })
 
 test('a bulk insert has no size limit', () => {
@@ -38,38 +46,41 @@ test('a bulk insert has no size limit', () => {
   expect(copy.at(-1)).toEqual({ n: 1 })
 })
 
-test('an object with hidden state stays shared, and its neighbours are copied', () => {
-  class Private {
-    #n = 1
-    toJSON(): number {
-      return this.#n
-    }
-  }
-  const slots = new WeakMap<object, number>()
-  class Slotted {
-    constructor() {
-      slots.set(this, 2)
-    }
-    toJSON(): number | undefined {
-      return slots.get(this)
-    }
-  }
-  class ZonedDate extends Date {
-    override toJSON(): string {
-      return 'zoned'
-    }
-  }
+test.each(
+  Object.entries({
+    'an instance of a class': new (class {
+      n = 1
+    })(),
+    'a subclass of Date': new (class extends Date {})(),
+    'a subclass of Array': new (class extends Array {})(),
+    'a subclass of Uint8Array': new (class extends Uint8Array {})(1),
+    'a plain object with toPostgres': { toPostgres: () => 1 },
+    'a proxy that supplies toJSON': new Proxy(
+      {},
+      { get: (target, key) => (key === 'toJSON' ? () => 1 : Reflect.get(target, key)) },
+    ),
+    'an array with toJSON': Object.assign([1], { toJSON: () => 1 }),
+    'a Date with a method of its own': Object.assign(new Date(), { toISOString: () => 'today' }),
+    'an object with a hidden property': Object.defineProperty({}, 'id', { value: 1 }),
+  }),
+)('%s stays shared, and its neighbours are copied', (_kind, value) => {
   const list = [3]
 
-  const copy = copyValues([new Private(), new Slotted(), new ZonedDate(), list])
-  list.push(4)
+  const copy = copyValues({ value, list })
 
-  expect(JSON.stringify(copy)).toBe('[1,2,"zoned",[3]]')
+  expect(copy.value).toBe(value)
+  expect(copy.list).not.toBe(list)
 })
 
-test('values that no driver can send are left for the driver to refuse', () => {
-  const circle: unknown[] = []
-  circle.push(circle)
+test('a value that contains itself is read once, and left for the driver to refuse', () => {
+  let reads = 0
+  const circle = {
+    get self(): unknown {
+      reads++
+      return circle
+    },
+  }
 
   expect(copyValues(circle)).toBe(circle)
+  expect(reads).toBe(1)
 })
