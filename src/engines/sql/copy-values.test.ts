@@ -61,7 +61,7 @@ test.each(
     ),
     'an array with toJSON': Object.assign([1], { toJSON: () => 1 }),
     'a Date with a method of its own': Object.assign(new Date(), { toISOString: () => 'today' }),
-    'an object with a hidden property': Object.defineProperty({}, 'id', { value: 1 }),
+    'an object with a hidden toJSON': Object.defineProperty({}, 'toJSON', { value: () => 1 }),
   }),
 )('%s stays shared, and its neighbours are copied', (_kind, value) => {
   const list = [3]
@@ -70,6 +70,12 @@ test.each(
 
   expect(copy.value).toBe(value)
   expect(copy.list).not.toBe(list)
+})
+
+test('named values that are not enumerable still reach the driver', () => {
+  const named: { id?: number } = Object.defineProperty({}, 'id', { value: 1 })
+
+  expect(copyValues(named).id).toBe(1)
 })
 
 test('a value that contains itself is read once, and left for the driver to refuse', () => {
