@@ -9,7 +9,7 @@ import { attach as attachTypeorm } from '../../src/orm/typeorm/index.js'
 import { portOf } from '../support/database.js'
 import { describeEachEngine, inSession, newId, REPLICA, WHERE } from './servers.js'
 
-const NO_REPLICATION = "keepRouting needs Sequelize's or TypeORM's option replication"
+const NO_REPLICATION = 'would never use the replicas'
 
 describeEachEngine('keepRouting', servers => {
   const { engine } = servers
@@ -30,7 +30,27 @@ describeEachEngine('keepRouting', servers => {
 
   const select = (orm: DataSource) => orm.createQueryBuilder().select('node').from('here', 'here').getRawMany()
 
-  test('it is refused without replication, and the ORM keeps its pool', async () => {
+  test('without a replica, each ORM starts and uses the primary', async () => {
+    const sequelize = newSequelize(loginOf())
+    const [plain, withoutSlaves] = [newDataSource(loginOf()), newDataSource({ replication: { master: loginOf(), slaves: [] } })]
+    const builder = knex({ client: engine === 'mysql' ? 'mysql2' : 'pg', connection: servers.login() })
+    onTestFinished(() => builder.destroy())
+
+    await attachSequelize(sequelize, options())
+    await attachTypeorm(plain, options({ replicas: [undefined, ''] }))
+    await attachTypeorm(withoutSlaves, options({ replicas: [{ balanced: true }] }))
+    await attachKnex(builder, options({ replicas: servers.cluster.url('primary') }))
+
+    const answers = [
+      await sequelize.query(WHERE, { type: QueryTypes.SELECT }),
+      await select(await plain.initialize()),
+      await select(await withoutSlaves.initialize()),
+      await builder('here'),
+    ]
+    expect(answers.flat()).toEqual(Array(4).fill({ node: 'primary' }))
+  })
+
+  test('it is refused with replicas that the ORM would never use, and the ORM keeps its pool', async () => {
     const withReplicas = servers.options({ keepRouting: true })
     const sequelize = newSequelize(loginOf())
     const builder = knex({ client: engine === 'mysql' ? 'mysql2' : 'pg', connection: servers.login() })

@@ -1,34 +1,40 @@
 import { ConfigurationError } from '../../core/support/errors.js'
 import type { Attachment } from './attachment.js'
+import type { Checked, Named } from './instances.js'
 import type { AttachOptions } from './options.js'
 
 const claims = new WeakMap<object, Attachment | 'attaching'>()
 
 /**
- * Runs `attach` unless another call has claimed the ORM's pool, even one that is still running. A failure ends the claim.
- * An application may repeat its whole startup after it has closed the ORM. That call gets the same database.
+ * Runs `attach` unless another call has claimed the pool of one of the instances, even a call that is still running. A failure
+ * ends the claims. An application may repeat its whole startup after it has closed the ORM. That call gets the same database.
+ *
+ * `attach` resolves to one attachment per instance, in their order.
  */
 export async function attachOnce<Database>(
-  pool: object,
+  instances: readonly (Checked & Named)[],
   options: AttachOptions,
-  attach: () => Promise<Attachment>,
+  attach: () => Promise<readonly Attachment[]>,
 ): Promise<Database> {
-  const earlier = claims.get(pool)
-  if (typeof earlier === 'object' && earlier.mayAttachAgain) {
+  const earlier = claims.get(instances[0]!.key)
+  if (typeof earlier === 'object' && earlier.mayAttachAgain && !earlier.isReader) {
     await earlier.attachAgain(options)
     return earlier.db as Database
   }
-  if (earlier !== undefined) {
-    throw new ConfigurationError('attach() was already called for this instance. Call it once, and share its result')
+
+  const claimed = instances.find(({ key }) => claims.has(key))
+  if (claimed !== undefined) {
+    const instance = claimed === instances[0] ? 'this instance' : claimed.name
+    throw new ConfigurationError(`attach() was already called for ${instance}. Call it once, and share its result`)
   }
 
-  claims.set(pool, 'attaching')
+  for (const { key } of instances) claims.set(key, 'attaching')
   try {
-    const attachment = await attach()
-    claim(pool, attachment)
-    return attachment.db as Database
+    const attachments = await attach()
+    for (const [index, { key }] of instances.entries()) claim(key, attachments[index]!)
+    return attachments[0]!.db as Database
   } catch (error) {
-    claims.delete(pool)
+    for (const { key } of instances) claims.delete(key)
     throw error
   }
 }

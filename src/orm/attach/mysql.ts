@@ -1,4 +1,4 @@
-import type { Connection, ConnectionConfig, Pool } from 'mysql2'
+import type { Connection, ConnectionConfig, Pool, PoolOptions } from 'mysql2'
 import type { TidemarkConfig } from '../../engines/mysql/config.js'
 import { pendingSetups } from '../../engines/mysql/connections/pending-setups.js'
 import { Tidemark } from '../../engines/mysql/database.js'
@@ -7,6 +7,7 @@ import { PoolError } from '../../engines/mysql/driver/driver-errors.js'
 import type { RoutedConnection } from '../../engines/mysql/pool/routed-connection.js'
 import { IS_EMPTY } from '../../engines/sql/empty-set-up.js'
 import { mergedConfig } from './merged-config.js'
+import { settingsIn, settingsOn } from './mysql-settings.js'
 import type { AttachedDatabase, AttachOptions } from './options.js'
 import type { DriverOptions, OrmEngine, OrmSettings, PoolLimits } from './orm-engine.js'
 import { cannotCarryOver } from './refusal.js'
@@ -34,6 +35,11 @@ export function ormEngine(driver: Driver): OrmEngine {
       for (const [name, value] of Object.entries(parts)) options[name] ||= value
       return options
     },
+    destinationOf({ socketPath, host, port, database, user }: PoolOptions) {
+      return { address: socketPath || `${host || 'localhost'}:${port || 3306}`, database, user }
+    },
+    settingsIn,
+    settingsOn,
     create(settings, options) {
       const db = new Tidemark(configOf(settings, options), driver)
       setUpWith(db, settings)
@@ -56,8 +62,8 @@ export function ormEngine(driver: Driver): OrmEngine {
 }
 
 function configOf(settings: OrmSettings, options: AttachOptions): TidemarkConfig {
-  const ofPool = settings.limits ? poolOptionsOf(settings.limits, options.pool) : {}
-  return mergedConfig(settings, ofPool, options) as TidemarkConfig
+  const limitsOf = ({ limits }: OrmSettings) => (limits ? poolOptionsOf(limits, options.pool) : {})
+  return mergedConfig(settings, limitsOf, options) as TidemarkConfig
 }
 
 function poolOptionsOf(limits: PoolLimits, given: { readonly connectionLimit?: number } | undefined): DriverOptions {

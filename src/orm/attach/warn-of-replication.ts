@@ -9,7 +9,8 @@ const JOBS = "The primary serves those of POSTs and jobs. To keep the ORM's rout
 /** For an ORM that has sent reads to replicas by itself, some of which now load the primary. */
 export function warnOfReplication(orm: string, { log, keepsRouting }: Attachment, options: AttachOptions): void {
   const isDryRun = options.useReplicas === false
-  if (keepsRouting && isDryRun) log.warn(`useReplicas: false sends every read to the primary, despite keepRouting. ${GUIDE}`)
+  const option = options.readers === undefined ? 'keepRouting' : 'readers'
+  if (keepsRouting && isDryRun) log.warn(`useReplicas: false sends every read to the primary, despite ${option}. ${GUIDE}`)
   if (keepsRouting) return
 
   const ofDryRun = isDryRun ? DRY_RUN : ''

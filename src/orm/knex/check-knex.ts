@@ -8,10 +8,13 @@ const SUPPORTED = 'Knex 2.4 to 3.x'
 const SUPPORTED_VERSION = /^(2\.[45]|3)\./
 
 /** Returns the instance's client and pool. Throws {@link ConfigurationError} if the adapter cannot take them over. */
-export function checkKnex(orm: unknown): { readonly client: KnexClient; readonly pool: TarnPool } {
+export function checkKnex(
+  orm: unknown,
+  place = 'as its first argument',
+): { readonly client: KnexClient; readonly pool: TarnPool } {
   const client = typeof orm === 'function' ? (orm as { client?: KnexClient }).client : undefined
   if (client?.config === undefined || client.transacting) {
-    throw new ConfigurationError('attach() of tidemark/knex needs the instance that knex({ … }) returns as its first argument')
+    throw new ConfigurationError(`attach() of tidemark/knex needs the instance that knex({ … }) returns ${place}`)
   }
 
   const version = versionOf(client)

@@ -1,13 +1,15 @@
 /** The entry point `tidemark/knex`. */
 import { attachOnce } from '../attach/attach-once.js'
-import { Attachment } from '../attach/attachment.js'
+import { type Checked, instancesOf, type Named, prepareEach } from '../attach/instances.js'
 import { loadEngine } from '../attach/load-engine.js'
+import { type Opening, openAttachments } from '../attach/open-attachments.js'
 import type { AttachedDatabase, AttachOptions } from '../attach/options.js'
-import type { Connection } from '../attach/orm-engine.js'
+import type { OrmEngine } from '../attach/orm-engine.js'
+import { warnOfReplication } from '../attach/warn-of-replication.js'
 import { attachClient, type Takeover } from './attach-client.js'
 import { bindBluebird } from './bind-bluebird.js'
 import { checkKnex } from './check-knex.js'
-import type { KnexClient } from './internals.js'
+import type { KnexClient, TarnPool } from './internals.js'
 import { knexSettings } from './knex-settings.js'
 import { followLucid, isLucid, knexOf, type Lucid } from './lucid.js'
 import { sampleTimeout } from './sample-timeout.js'
@@ -30,6 +32,18 @@ export type { AttachedDatabase, AttachOptions }
  * `orm.destroy()` closes the database, and `orm.initialize()` reopens it. In AdonisJS, pass Lucid's `db` service as `orm`.
  * If Bluebird is loaded, the first session turns on its `asyncHooks`.
  *
+ * If the application has a second Knex for a replica, pass that instead of the address. Both then keep their routing, and the
+ * database closes with the last of them:
+ *
+ * ```ts
+ * import knex from 'knex'
+ * import { attach } from 'tidemark/knex'
+ *
+ * const writer = knex({ client: 'pg', connection: 'postgres://app@db-1/app' })
+ * const reader = knex({ client: 'pg', connection: 'postgres://app@db-2/app' })
+ * const db = await attach(writer, { readers: [reader], secret: process.env.TIDEMARK_SECRET })
+ * ```
+ *
  * Rejects with `ConfigurationError` for an unsupported version or setting, and wherever `tidemark()` does. Knex uses its
  * own pool until the promise resolves, and keeps it if the promise rejects.
  */
@@ -37,27 +51,51 @@ export async function attach<Database extends AsyncDisposable = AttachedDatabase
   orm: { readonly client: unknown } | { readonly manager: unknown },
   options: AttachOptions,
 ): Promise<Database> {
-  const { client, pool } = checkKnex(isLucid(orm) ? knexOf(orm) : orm)
+  const instances = instancesOf(orm, options, checkInstance)
 
-  return attachOnce(pool, options, async () => {
-    const engine = await loadEngine(client.driverName === 'pg' ? 'postgres' : 'mysql', client.driver)
-    const settings = await knexSettings(client, client.config, pool, engine)
-    const timeout = await sampleTimeout(client, pool)
+  return attachOnce(instances, options, async () => {
+    const writer = instances[0]!
+    const engine = await loadEngine(writer.engine, writer.client.driver)
+    const openings = await prepareEach(instances, instance => prepare(instance, engine))
+    const attachments = await openAttachments(engine, openings, options)
 
-    const onFirstConnection = async (connection: Connection) => {
+    for (const [index, { orm, client, pool, timeout }] of openings.entries()) {
+      const takeover = { attachment: attachments[index]!, engine, timeout }
+      attachClient(client, pool, takeover)
+      if (isLucid(orm)) followLucid(orm, () => attachSuccessor(orm, client, takeover))
+    }
+
+    attachments[0]!.db.partsForAdapter().bluebird.bind = bindBluebird
+    if (instances.length > 1) warnOfReplication('Knex', attachments[0]!, options)
+    return attachments
+  })
+}
+
+interface Instance extends Checked {
+  readonly orm: unknown
+  readonly client: KnexClient
+  readonly pool: TarnPool
+}
+
+function checkInstance(orm: unknown, place: string): Instance {
+  const { client, pool } = checkKnex(isLucid(orm) ? knexOf(orm) : orm, place)
+  return { orm, client, pool, key: pool, engine: client.driverName === 'pg' ? 'postgres' : 'mysql' }
+}
+
+async function prepare(instance: Instance & Named, engine: OrmEngine): Promise<Instance & Opening & Pick<Takeover, 'timeout'>> {
+  const { client, pool } = instance
+
+  return {
+    ...instance,
+    settings: await knexSettings(client, client.config, pool, engine),
+    timeout: await sampleTimeout(client, pool),
+    async onFirstConnection(connection) {
       // MySQL's check also interprets a configured version.
       if (client.driverName === 'pg') client.version ||= await client.checkVersion?.(connection)
       else await client.checkVersion?.(connection)
-    }
-    const isOrmClosed = () => pool.destroyed
-    const attachment = await Attachment.open({ engine, settings, options, onFirstConnection, isOrmClosed })
-
-    const takeover = { attachment, engine, timeout }
-    attachClient(client, pool, takeover)
-    if (isLucid(orm)) followLucid(orm, () => attachSuccessor(orm, client, takeover))
-    attachment.db.partsForAdapter().bluebird.bind = bindBluebird
-    return attachment
-  })
+    },
+    isOrmClosed: () => pool.destroyed,
+  }
 }
 
 /** For a Knex that replaces the `first` one. Its settings may differ, because Lucid's `patch()` replaces them. */

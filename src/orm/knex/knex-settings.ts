@@ -16,6 +16,7 @@ export async function knexSettings(
   const { afterCreate, maxConnectionLifetimeMillis = 0 } = config.pool ?? {}
   const hasLifetime = Number.isFinite(maxConnectionLifetimeMillis) && maxConnectionLifetimeMillis > 0
   const hasProvider = Boolean(client.connectionConfigProvider)
+  const hasSearchPath = Boolean(client.searchPath) && client.setSchemaSearchPath !== undefined
 
   const setUp = async (connection: Connection) => {
     if (client.searchPath) await client.setSchemaSearchPath?.(connection)
@@ -28,6 +29,7 @@ export async function knexSettings(
   return {
     primary: await withCurrentLogin('the connection function', hasProvider, () => currentOptions(client, engine)),
     replicas: [],
+    session: hasSearchPath ? { 'search path': [client.searchPath].flat().join(', ') } : {},
     limits: {
       max: pool.max,
       min: pool.min,

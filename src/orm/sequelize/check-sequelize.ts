@@ -3,10 +3,10 @@ import { cannotCarryOver } from '../attach/refusal.js'
 import type { Sequelize } from './internals.js'
 
 /** Throws {@link ConfigurationError} if the adapter cannot take the instance over. */
-export function checkSequelize(orm: unknown): Sequelize {
+export function checkSequelize(orm: unknown, place: string): Sequelize {
   const sequelize = orm as Sequelize | undefined
   if (typeof sequelize?.dialect !== 'object') {
-    throw new ConfigurationError('attach() of tidemark/sequelize needs the result of new Sequelize(…) as its first argument')
+    throw new ConfigurationError(`attach() of tidemark/sequelize needs the result of new Sequelize(…) ${place}`)
   }
 
   const version = String(Reflect.get(sequelize.constructor, 'version'))

@@ -54,6 +54,7 @@ export interface Sequelize {
   readonly options: {
     readonly dialect: string
     readonly native?: boolean
+    readonly timezone: string
     readonly pool?: { readonly validate?: unknown }
     readonly hooks?: Readonly<Record<string, readonly unknown[]>>
     databaseVersion: string | 0

@@ -23,6 +23,7 @@ export async function sequelizeSettings(sequelize: Sequelize, pool: ServerPool, 
   return {
     primary: await driverOptionsOf(sequelize, write, engine),
     replicas: await Promise.all(read.map(config => driverOptionsOf(sequelize, config, engine))),
+    session: manager.config.keepDefaultTimezone ? {} : { 'time zone': sequelize.options.timezone },
     limits: {
       max: pool.maxSize,
       min: pool.minSize,

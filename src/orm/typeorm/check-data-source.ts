@@ -3,10 +3,10 @@ import { checkMembers } from '../attach/refusal.js'
 import { type DataSource, type DriverAccess, type Routing, SUPPORTED } from './internals.js'
 
 /** Throws {@link ConfigurationError} if the adapter cannot take the data source over. */
-export function checkDataSource(orm: unknown): DataSource {
+export function checkDataSource(orm: unknown, place: string): DataSource {
   const source = orm as DataSource | undefined
   if (typeof source?.createQueryRunner !== 'function') {
-    throw new ConfigurationError('attach() of tidemark/typeorm needs the result of new DataSource(…) as its first argument')
+    throw new ConfigurationError(`attach() of tidemark/typeorm needs the result of new DataSource(…) ${place}`)
   }
   if (source.driver?.options === undefined) {
     throw new ConfigurationError('this data source has no driver yet, as in a fork of TypeORM. Call attach() after initialize()')

@@ -1,32 +1,63 @@
 import type { Attachment } from '../attach/attachment.js'
-import { laterPatchesOf, watchHooks } from '../attach/ignored-hooks.js'
-import type { ReadSettings } from '../attach/lifecycle.js'
+import { type IgnoredHook, laterPatchesOf, watchHooks } from '../attach/ignored-hooks.js'
+import type { ReadSettings } from '../attach/member.js'
 import { wrapMethod } from '../attach/wrap-method.js'
 import { handOverPool, lostPatchesOf } from './hand-over-pool.js'
-import type { Driver, DriverAccess } from './internals.js'
+import type { Driver, DriverAccess, OwnPool } from './internals.js'
 
 const describeLostPatch = (method: string) =>
   `the method ${method} of TypeORM's pool was replaced before attach(), and that replacement no longer runs. Call attach() before initialize()`
 
-/**
- * Makes the driver connect through Tidemark, now if it is connected, and in each later `initialize()`. TypeORM's own `connect()`
- * and `disconnect()` still run, so forks and applications find the pools where they expect them.
- */
-export async function takeOverDriver(driver: Driver, access: DriverAccess, attachment: Attachment, read: ReadSettings) {
-  const ownPools = access.pools()
-  const ownFields = Object.fromEntries(access.poolFields.map(name => [name, Reflect.get(driver, name)]))
-  const ignored = access.ignoredHooks()
-  const undoRedirect = access.redirect(attachment.db)
+export interface Takeover {
+  readonly driver: Driver
+  readonly access: DriverAccess
+  readonly attachment: Attachment
+  readonly read: ReadSettings
+}
 
+/** A driver that creates Tidemark's pools, while its own are still untouched. */
+interface Redirected extends Takeover {
+  readonly ownPools: readonly OwnPool[]
+  readonly ignored: readonly IgnoredHook[]
+  undo(): void
+}
+
+/**
+ * Makes the drivers connect through Tidemark, now if they are connected, and in each later `initialize()`. TypeORM's own `connect()`
+ * and `disconnect()` still run, so forks and applications find the pools where they expect them. If one fails, all keep their pools.
+ */
+export async function takeOverDrivers(takeovers: readonly Takeover[]): Promise<void> {
+  const redirected: Redirected[] = []
   try {
-    if (ownPools.length > 0) await driver.connect()
+    for (const takeover of takeovers) {
+      const each = redirect(takeover)
+      redirected.push(each)
+      if (each.ownPools.length > 0) await each.driver.connect()
+    }
   } catch (error) {
-    undoRedirect()
-    Object.assign(driver, ownFields)
-    await attachment.close()
+    for (const { undo } of redirected) undo()
+    await Promise.all(takeovers.map(({ attachment }) => attachment.close()))
     throw error
   }
 
+  for (const each of redirected) handOver(each)
+}
+
+function redirect(takeover: Takeover): Redirected {
+  const { driver, access, attachment } = takeover
+  const ownPools = access.pools()
+  const ownFields = Object.fromEntries(access.poolFields.map(name => [name, Reflect.get(driver, name)]))
+  const ignored = access.ignoredHooks()
+
+  const undoRedirect = access.redirect(attachment)
+  const undo = () => {
+    undoRedirect()
+    Object.assign(driver, ownFields)
+  }
+  return { ...takeover, ownPools, ignored, undo }
+}
+
+function handOver({ driver, attachment, read, ownPools, ignored }: Redirected): void {
   for (const method of new Set(ownPools.flatMap(lostPatchesOf))) attachment.log.warn(describeLostPatch(method))
   const endOwnPools = ownPools.map(handOverPool)
 

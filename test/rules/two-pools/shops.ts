@@ -2,10 +2,12 @@
 import { sql as drizzleSql } from 'drizzle-orm'
 import { drizzle as drizzleOnMysql } from 'drizzle-orm/mysql2'
 import { drizzle as drizzleOnPostgres } from 'drizzle-orm/node-postgres'
+import knex from 'knex'
 import { QueryTypes, Sequelize } from 'sequelize'
 import { DataSource } from 'typeorm'
 import { tidemark as onMysql } from '../../../src/engines/mysql/index.js'
 import { tidemark as onPostgres, type Tidemark } from '../../../src/engines/postgres/index.js'
+import { attach as attachKnex } from '../../../src/orm/knex/index.js'
 import { attach as attachSequelize } from '../../../src/orm/sequelize/index.js'
 import { attach as attachTypeorm } from '../../../src/orm/typeorm/index.js'
 import { NEVER_STUCK, SECRET } from '../../support/database.js'
@@ -39,9 +41,10 @@ interface Opened {
 
 let lastShop = 0
 
-/** Opens one application on the driver's pools, and one for each ORM that has `replication`. */
+/** Opens one application on the driver's pools, and one for each ORM that has `replication`, and one for each with `readers`. */
 export function openShops(servers: Servers, options: object = {}): Promise<Shop[]> {
-  return Promise.all([withPools, withSequelize, withTypeorm].map(open => openShop(servers, options, open)))
+  const openers = [withPools, withSequelize, withTypeorm, withTwoKnex, withTwoSequelize, withTwoTypeorm]
+  return Promise.all(openers.map(open => openShop(servers, options, open)))
 }
 
 export async function openShop(servers: Servers, options: object = {}, open = withPools): Promise<Shop> {
@@ -120,4 +123,38 @@ async function withTypeorm({ engine, url }: Servers, options: object): Promise<O
     return runner.query(sql).finally(() => runner.release())
   }
   return { db, senders: { TypeORM: query }, close: () => orm.destroy() }
+}
+
+async function withTwoKnex({ engine, url }: Servers, options: object): Promise<Opened> {
+  const open = (node: string) => knex({ client: engine === 'mysql' ? 'mysql2' : 'pg', connection: url(node) })
+  const orms = { primary: open('primary'), replica: open(REPLICA) }
+  const db = await attachKnex<Tidemark>(orms.primary, { ...options, readers: [orms.replica] })
+  const { rowsIn } = DRIVERS[engine]
+
+  const senders: Record<string, Send> = {
+    'two Knex': (side, sql) => orms[side].raw(sql).then(rowsIn),
+    'a transaction of two Knex': (side, sql) =>
+      orms[side].transaction(transaction => transaction.raw(sql).then(rowsIn), { readOnly: side === 'replica' }),
+  }
+  return { db, senders, close: () => Promise.all([orms.primary.destroy(), orms.replica.destroy()]) }
+}
+
+async function withTwoSequelize({ url }: Servers, options: object): Promise<Opened> {
+  const open = (node: string) => new Sequelize(url(node), { logging: false })
+  const orms = { primary: open('primary'), replica: open(REPLICA) }
+  const db = await attachSequelize<Tidemark>(orms.primary, { ...options, readers: [orms.replica] })
+
+  const query: Send = (side, sql) =>
+    orms[side].query(sql, { type: sql.startsWith('INSERT') ? QueryTypes.RAW : QueryTypes.SELECT }) as Promise<Row[]>
+  return { db, senders: { 'two Sequelize': query }, close: () => Promise.all([orms.primary.close(), orms.replica.close()]) }
+}
+
+async function withTwoTypeorm({ engine, url }: Servers, options: object): Promise<Opened> {
+  const open = (node: string) => new DataSource({ type: engine, url: url(node) })
+  const orms = { primary: open('primary'), replica: open(REPLICA) }
+  const db = await attachTypeorm<Tidemark>(orms.primary, { ...options, readers: [orms.replica] })
+  await Promise.all([orms.primary.initialize(), orms.replica.initialize()])
+
+  const query: Send = (side, sql) => orms[side].query(sql)
+  return { db, senders: { 'two TypeORM': query }, close: () => Promise.all([orms.primary.destroy(), orms.replica.destroy()]) }
 }

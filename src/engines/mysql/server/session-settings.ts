@@ -23,7 +23,7 @@ const CHARACTER_SETS = ['character_set_client', 'character_set_results', 'collat
 
 /** Winter and summer of two years, and a day on which only some countries have summer time. */
 const MOMENTS = ['2010-01-15', '2010-07-15', '2025-01-15', '2025-03-20', '2025-07-15'].map(day => Date.parse(day) / 1_000)
-const OFFSETS = `CONCAT_WS(',', ${MOMENTS.map(at => `TIMESTAMPDIFF(MINUTE, '1970-01-01', FROM_UNIXTIME(${at})) - ${at / 60}`)})`
+export const OFFSETS = `CONCAT_WS(',', ${MOMENTS.map(at => `TIMESTAMPDIFF(MINUTE, '1970-01-01', FROM_UNIXTIME(${at})) - ${at / 60}`)})`
 
 function namesOn(server: Row): string[] {
   const hasEncryptionMode = isMariadb(server) && !/^(10|11\.[01])\./.test(server.version!)

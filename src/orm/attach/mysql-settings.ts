@@ -1,0 +1,29 @@
+/** The settings of a MySQL connection that a reader must share with its writer: see `reader-refusals.ts`. */
+import { OF_RESULTS } from '../../engines/mysql/config.js'
+import type { Lease } from '../../engines/mysql/connections/lease.js'
+import { OFFSETS } from '../../engines/mysql/server/session-settings.js'
+import type { ConnectionSettings, DriverOptions } from './orm-engine.js'
+
+const SETTINGS = `SELECT DATABASE() AS db, CURRENT_ROLE() AS role, @@session.time_zone AS zone,
+  @@global.time_zone AS default_zone, ${OFFSETS} AS offsets LIMIT 1`
+
+/** The driver's options that change what a statement means, or how its rows look. */
+export function settingsIn(options: DriverOptions): Record<string, string | undefined> {
+  const entries = [...OF_RESULTS, 'typeCast'].map(name => {
+    const value = options[name]
+    const shown = typeof value === 'function' ? 'a function' : value?.toString()
+    return [name === 'timezone' ? 'time zone' : `option ${name}`, shown]
+  })
+  return Object.fromEntries(entries)
+}
+
+export async function settingsOn({ wire }: Lease): Promise<ConnectionSettings> {
+  const { db, role, zone, default_zone, offsets } = (await wire.query(SETTINGS))[0]!
+
+  return {
+    database: { shown: db ?? '', key: db ?? '' },
+    role: { shown: role ?? '', key: role ?? '' },
+    // Tidemark may have given a replica the primary's zone as an offset.
+    'time zone': { shown: zone!, key: offsets!, isDefault: zone === default_zone },
+  }
+}

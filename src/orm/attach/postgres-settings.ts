@@ -1,0 +1,53 @@
+/** The settings of a PostgreSQL connection that a reader must share with its writer: see `reader-refusals.ts`. */
+import type { Lease } from '../../engines/postgres/connections/lease.js'
+import { sendAndWait } from '../../engines/postgres/driver/driver.js'
+import { OWN_TYPES } from '../../engines/postgres/server/own-types.js'
+import { isSameValue } from '../../engines/postgres/server/settings-sample.js'
+import { parseSearchPath } from '../../engines/postgres/statement/index.js'
+import type { ConnectionSettings, DriverOptions } from './orm-engine.js'
+
+const isDefault = (name: string) =>
+  `(SELECT source NOT IN ('client', 'session') FROM pg_catalog.pg_settings WHERE name = '${name}')`
+
+const SETTINGS = `SELECT current_user::text AS role,
+  pg_catalog.current_setting('TimeZone') AS zone, ${isDefault('TimeZone')} AS is_default_zone,
+  pg_catalog.current_setting('search_path') AS path, ${isDefault('search_path')} AS is_default_path`
+
+interface Row {
+  readonly role: string
+  readonly zone: string
+  readonly is_default_zone: boolean
+  readonly path: string
+  readonly is_default_path: boolean
+}
+
+/** What the driver's options set at the login. */
+export function settingsIn({ options, types }: DriverOptions): Record<string, string | undefined> {
+  const text = String(options || process.env.PGOPTIONS || '')
+  const settingOf = (name: string) =>
+    [...text.matchAll(new RegExp(String.raw`(?:-c\s*|--)${name}=((?:\\.|\S)*)`, 'gi'))].at(-1)?.[1]?.replace(/\\(.)/g, '$1')
+
+  const path = settingOf('search[_-]path')
+  return {
+    'time zone': settingOf('timezone')?.toUpperCase(),
+    'search path': path && parseSearchPath(path).join(', '),
+    role: settingOf('role'),
+    'option types': types ? 'its own parsers' : undefined,
+  }
+}
+
+/** Behind a pooler, the query may reach another session than the hooks did, so it would prove nothing. */
+export async function settingsOn({ connection, pooler }: Lease): Promise<ConnectionSettings> {
+  if (pooler !== undefined) return {}
+
+  const { rows } = await sendAndWait(connection, { text: SETTINGS, types: OWN_TYPES })
+  const { role, zone, is_default_zone, path, is_default_path } = rows[0] as Row
+
+  // `$user` usually names no schema. If it does, the engine's own comparison finds the difference.
+  const schemas = parseSearchPath(path).filter(schema => schema !== '$user')
+  return {
+    role: { shown: role, key: role },
+    'time zone': { shown: zone, key: isSameValue('timezone', zone, 'UTC') ? 'UTC' : zone, isDefault: is_default_zone },
+    'search path': { shown: path, key: schemas.join(), isDefault: is_default_path },
+  }
+}

@@ -1,0 +1,116 @@
+/**
+ * Joins the settings of a writer and its readers into those of one ORM with `replication`, so that `keepRouting` does the rest.
+ *
+ * Connections belong to servers and not to instances, because a read may move. So a server's role decides whose hooks set up
+ * its connections. Going by the address alone would give a promoted replica the reader's hooks, which may make it read-only.
+ */
+import { ConfigurationError } from '../../core/support/errors.js'
+import { sideOfNode } from '../../engines/sql/two-pools/two-pools.js'
+import type { Member } from './member.js'
+import type { AttachedNode, Connection, DriverOptions, OrmEngine, OrmSettings } from './orm-engine.js'
+import { refusalOfReader } from './reader-refusals.js'
+
+type Hook = (connection: Connection) => unknown
+
+export class Readers {
+  readonly #engine: OrmEngine
+  readonly #writer: Member
+  readonly #readers: readonly Member[]
+  readonly #nodes: () => readonly AttachedNode[]
+
+  constructor(engine: OrmEngine, [writer, ...readers]: readonly Member[], nodes: () => readonly AttachedNode[]) {
+    this.#engine = engine
+    this.#writer = writer!
+    this.#readers = readers
+    this.#nodes = nodes
+  }
+
+  /** The settings of the database when it is created. Throws {@link ConfigurationError}. */
+  join(): OrmSettings {
+    return this.#join(this.#writer, this.#readers)
+  }
+
+  /**
+   * The settings of the database once `changed` has reconnected with `settings`. Throws {@link ConfigurationError}.
+   *
+   * To move to another user or database, the application closes all instances and reconnects one after the other. So a reader
+   * that has not reconnected yet is left out if it no longer fits.
+   */
+  rejoin(changed: Member, settings: OrmSettings): OrmSettings {
+    const current = (member: Member): Member => (member === changed ? { name: member.name, settings, isOpen: true } : member)
+    const writer = current(this.#writer)
+
+    const isKept = (reader: Member) => (reader.isOpen && !reader.pending) || !refusalOfReader(this.#engine, reader, writer)
+    return this.#join(writer, this.#readers.map(current).filter(isKept))
+  }
+
+  /** The instance whose hooks set up this connection. */
+  ownerOf(connection: Connection): Member {
+    // mysql2 keeps its options in `config`, and pg on the client.
+    const { host, port, socketPath } = Reflect.get(connection, 'config') ?? connection
+    const address = this.#addressOf({ host, port, socketPath })
+
+    const node = this.#nodes().find(({ spec }) => spec.address === address)
+    return node === undefined ? this.#writer : this.ownerOfNode(node)
+  }
+
+  /** A replica that no reader names, such as a former primary, belongs to the first reader. */
+  ownerOfNode(node: AttachedNode): Member {
+    if (sideOfNode(node) === 'primary') return this.#writer
+
+    const named = this.#readers.find(({ settings }) => this.#addressOf(settings.primary) === node.spec.address)
+    return named ?? this.#readers[0]!
+  }
+
+  #join(writer: Member, readers: readonly Member[]): OrmSettings {
+    for (const member of [writer, ...readers]) refuseReplication(member)
+    for (const reader of readers) {
+      const refusal = refusalOfReader(this.#engine, reader, writer)
+      if (refusal !== undefined) throw refusal
+    }
+
+    const all = [writer, ...readers].map(({ settings }) => settings)
+    const isFirstOfServer = (one: OrmSettings, index: number) => all.findIndex(other => this.#isSameServer(one, other)) === index
+    const ofReplicas = all.filter(isFirstOfServer).slice(1)
+
+    return {
+      primary: withoutHook(writer.settings.primary),
+      replicas: ofReplicas.map(({ primary }) => withoutHook(primary)),
+      readers: ofReplicas,
+      limits: writer.settings.limits,
+      setUp: connection => setUpWith(this.ownerOf(connection).settings, connection),
+      setUpHooks: () => [this.#writer, ...this.#readers].flatMap(({ settings }) => hooksOf(settings)),
+    }
+  }
+
+  /** A `stream` function, as of a cloud's connector, leads to its own server whatever the address. */
+  #isSameServer({ primary: one }: OrmSettings, { primary: other }: OrmSettings): boolean {
+    return one.stream === other.stream && this.#addressOf(one) === this.#addressOf(other)
+  }
+
+  #addressOf(options: DriverOptions): string {
+    return this.#engine.destinationOf(options).address
+  }
+}
+
+/** Call it for each instance of a call with `readers`. */
+export function refuseReplication({ name, settings }: Member): void {
+  if (settings.replicas.length === 0) return
+  throw new ConfigurationError(
+    `attach(): readers is for instances with one server each, but ${name} has the option replication. Attach that instance alone, with keepRouting: true`,
+  )
+}
+
+/** The driver's option `onConnect` is a hook too, so it must follow the server's role. */
+function withoutHook({ onConnect: _, ...others }: DriverOptions): DriverOptions {
+  return others
+}
+
+async function setUpWith({ setUp, primary }: OrmSettings, connection: Connection): Promise<void> {
+  await setUp?.(connection)
+  await (primary.onConnect as Hook | undefined)?.(connection)
+}
+
+function hooksOf({ setUp, setUpHooks, primary }: OrmSettings): unknown[] {
+  return [...(setUpHooks?.() ?? [setUp]), primary.onConnect].filter(hook => hook !== undefined)
+}
