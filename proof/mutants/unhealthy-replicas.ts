@@ -20,7 +20,7 @@ export const UNHEALTHY_REPLICA_MUTANTS: readonly SourceMutant[] = [
     ],
     [
       'request-returns-to-overloaded',
-      'return hasLeft ||',
+      'return (hasLeft && !hasOutwaited) ||',
       'return',
       overloaded('a request does not return to the overloaded replica that it has left'),
     ],

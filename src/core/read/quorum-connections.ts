@@ -46,17 +46,17 @@ export class QuorumConnections<L extends Lease, N extends EngineNode<L> = Engine
     const neverMove = () => false
     const unwatch = this.#mayQueueAt(node) ? router.overload.watch(node, neverMove, inFlight) : undefined
 
-    let lease: L | undefined
     try {
-      lease = await pool.acquired(undefined, signal)
+      const lease = await pool.acquired(undefined, signal)
+      if (unwatch !== undefined) router.overload.noteAdvance(node)
       return lease
     } catch (error) {
       if (engine.isFull?.(error)) failedSetups.noteFailure(node, error)
 
       const hasTimedOut = this.#mayQueueAt(node) && engine.rerouteReasonOf(error, true) === 'busy'
-      throw hasTimedOut && router.overload.shouldRetry(node, requestedAt, this.#placement.ladder) ? new StillQueued() : error
+      throw hasTimedOut && router.overload.shouldRetry(node, requestedAt, this.#placement, inFlight) ? new StillQueued() : error
     } finally {
-      unwatch?.(lease !== undefined)
+      unwatch?.()
     }
   }
 

@@ -55,6 +55,7 @@ export function fastest(options: FastestOptions = {}): Rung {
     fenced: true,
     isAnyWay: true,
     hasDefaultLimits: hasDefaultLimits(options),
+    hasOwnTurnMs: options.turnMs !== undefined,
     maxLagMs,
     stuckMs,
     step(situation) {

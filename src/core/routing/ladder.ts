@@ -178,6 +178,8 @@ export interface Rung {
   readonly stuckMs?: number
   /** @internal The user has not limited the rung's reads on the primary. The default limits fail no read. */
   readonly hasDefaultLimits?: boolean
+  /** @internal The user has limited how long a read waits for a slot. */
+  readonly hasOwnTurnMs?: boolean
   /** Decides how to route one read. It must be fast and have no side effects. */
   step(situation: Situation): Step
 }

@@ -10,6 +10,9 @@
  *
  * **Exceptions.** A session may live for days, so the decision lapses, but not while the replica is too far behind. And a
  * request goes back if the primary is down. An HTTP request is also bound by `read/request-order.ts`.
+ *
+ * A limit for the primary must not fail a read that a healthy replica would have served. So a read that has found no slot goes
+ * back too, if it has waited for so long that the replica has everything that its request had seen before.
  */
 
 import type { Cluster } from '../cluster/cluster.js'
@@ -20,6 +23,7 @@ import type { Node } from '../node/node.js'
 import type { Clock } from '../support/clock.js'
 import { MovedSlots } from './free-slot.js'
 import type { Rung, Situation } from './ladder.js'
+import { NotServedError } from './not-served-error.js'
 import { isTooOld } from './pick-replica.js'
 import { usablePrimary, usesPrimary } from './primary.js'
 import type { Stop } from './stop.js'
@@ -29,6 +33,8 @@ import type { ReadRequest, Requester, Walk } from './walk.js'
 const DECISION_MS = LAG_DEFAULTS.maxLagMs
 /** A probe's replica may be healthy, so its request stays away only for the replica's lag and this margin. */
 const PROBE_MARGIN_MS = 250
+/** A read's wait for a slot must exceed the replica's backlog by this much, because the backlog is only an estimate. */
+const RETURN_MARGIN_MS = DECISION_MS / 2
 /** In the proxy, a slow replica keeps so many reads at a time. */
 const ROOM_WITHOUT_POOL = 2
 
@@ -38,6 +44,7 @@ interface Router {
   situation(request: ReadRequest, walk: Walk, roundRobin?: number): Situation
   next(walk: Walk): Stop | Promise<Stop>
   stopAt(walk: Walk, rung: Rung, node: Node): Stop
+  notServed(walk: Walk): Error
 }
 
 export const isFull = (node: Node): boolean => (node.freeConnections() ?? 1) <= 0
@@ -57,8 +64,8 @@ export class Moves {
     const { requester, statement, fence } = walk.request
     if (requester?.departure !== undefined && !fence.isLatest) {
       const { reason, until } = requester.departure
-      if (this.#avoids(walk, rung, replica))
-        return this.#toReplica(walk, rung, () => true) ?? this.#follow(walk, requester, reason)
+      const isAvoided = () => this.#avoids(walk, rung, replica)
+      if (isAvoided()) return this.#toReplica(walk, rung, () => true) ?? this.#follow(walk, requester, reason, isAvoided)
       if (now >= until) requester.departure = undefined
     }
 
@@ -103,11 +110,12 @@ export class Moves {
   }
 
   /** Whether a request that moves, or has moved, must not use this replica. */
-  #avoids({ request }: Walk, rung: Rung, replica: Node): boolean {
+  #avoids(walk: Walk, rung: Rung, replica: Node): boolean {
     const { cluster } = this.#router
-    const departure = request.requester?.departure
+    const departure = walk.request.requester?.departure
     const hasLeft = departure?.replicas.has(replica) && this.#clock.now() < departure.until
-    return hasLeft || isTooOld(replica, rung.maxLagMs ?? cluster.lagLimits.maxLagMs, cluster)
+    const hasOutwaited = walk.slotWaitMs > walk.behindMsOn(replica) + RETURN_MARGIN_MS
+    return (hasLeft && !hasOutwaited) || isTooOld(replica, rung.maxLagMs ?? cluster.lagLimits.maxLagMs, cluster)
   }
 
   /** The rung chooses among the remaining replicas, so the fence holds. */
@@ -134,32 +142,36 @@ export class Moves {
   }
 
   /** Sends a later read of a request that has left to the primary. `undefined`: the primary cannot serve it. */
-  #follow(walk: Walk, requester: Requester, reason: PrimaryReason): Promise<Stop> | undefined {
+  #follow(walk: Walk, requester: Requester, reason: PrimaryReason, isAvoided: () => boolean): Promise<Stop> | undefined {
     const rung = walk.request.ladder.find(each => usesPrimary(each) && !each.pins)
     const primary = usablePrimary(this.#router.situation(walk.request, walk))
     if (primary === undefined) requester.departure = undefined
     if (primary === undefined || rung === undefined) return undefined
 
-    return this.#toPrimary(walk, rung, reason).then(stop => {
+    return this.#toPrimary(walk, rung, reason, isAvoided).then(stop => {
       if (stop !== undefined) return stop
       walk.restartAt(0)
       return this.#router.next(walk)
     })
   }
 
-  /** The read takes the ladder's usual way to the primary, so the user's limits hold. `undefined`: the primary has failed. */
-  async #toPrimary(walk: Walk, rung: Rung, reason: PrimaryReason): Promise<Stop | undefined> {
+  /** The read takes the ladder's usual way to the primary, so the user's limits hold. `undefined`: it goes back to its replica. */
+  async #toPrimary(walk: Walk, rung: Rung, reason: PrimaryReason, isAvoided: () => boolean): Promise<Stop | undefined> {
     const { cluster } = this.#router
     walk.moveTo(rung, reason)
     walk.needsPrimary = true
+    walk.isFollowing = true
     try {
       const stop = await this.#router.next(walk)
       if (cluster.writable) return withSlot(stop, this.slots.take())
       stop.leave()
     } catch (error) {
-      if (cluster.writable) throw error
+      walk.isFollowing = false
+      if (cluster.writable && !(error instanceof NotServedError)) throw error
+      if (cluster.writable && isAvoided()) throw this.#router.notServed(walk)
     } finally {
       walk.needsPrimary = false
+      walk.isFollowing = false
     }
     return undefined
   }

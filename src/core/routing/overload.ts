@@ -16,14 +16,19 @@
  * front of the writes. Here a read keeps its place in the replica's queue until it has a free slot (`free-slot.ts`), and
  * changes over within one tick. So it never queues for the primary, and the replica keeps all the reads that it has room for.
  *
- * For the same reason, a read outwaits the default limit for connecting. The limit still ends the wait if the user wants
- * waits limited, or if the queue stands still: transactions that wait for this read may hold all connections.
+ * For the same reason, a read outwaits the default limit for connecting, as it would in a plain pool. That does not depend on
+ * the ladder, because a limit for the primary says nothing about a replica. The wait ends in two cases:
+ *
+ * - The application has set a timeout: one for connections, or `turnMs`, with which it sheds load.
+ * - The queue stands still, because transactions that wait for this read may hold all connections. A report must not move to the
+ *   primary just because other reports are slow, so it stays as long as any single read is running there.
  */
 import type { Node } from '../node/node.js'
 import type { StatementKey } from '../node/read-times.js'
 import type { Clock, Timer } from '../support/clock.js'
 import { inBackground } from '../support/in-background.js'
-import type { Ladder } from './ladder.js'
+import { usesPrimary } from './primary.js'
+import { isForReplicasOnly, type ReadPlacement } from './replicas-only.js'
 
 /** A queue ages in steps. So a blocked event loop counts as one step, however long it is. */
 const STEP_MS = 100
@@ -46,15 +51,20 @@ const QUIET_MS = 300_000
 /** Moves a waiting read if another server has room for it, and returns whether it has. */
 type TryMove = () => boolean
 
+/** What is known of the connections that are in use. */
+interface Connections {
+  isUsed(replica: Node): boolean
+  /** The single reads, which end without waiting for the application. */
+  readsOn(replica: Node): readonly unknown[]
+}
+
 interface Queue {
   /** The oldest read is first. Each has the queue's age at its arrival. */
   readonly reads: Map<TryMove, number>
-  readonly connections: { isUsed(replica: Node): boolean }
+  readonly connections: Connections
   age: number
   lastSize: number
   patience: number
-  /** When one of the reads last got its connection. */
-  servedAt?: number
 }
 
 export class Overload {
@@ -64,6 +74,8 @@ export class Overload {
   readonly #seenAt = new WeakMap<Node, number>()
   /** Like `#seenAt`, which serves the log, but forgotten when the replica recovers. */
   readonly #provenAt = new WeakMap<Node, number>()
+  /** When a read last got a connection for which it had queued. */
+  readonly #advancedAt = new WeakMap<Node, number>()
   #timer: Timer | undefined
   #skipTimer: Timer | undefined
   #isMoving = false
@@ -72,8 +84,8 @@ export class Overload {
     this.#clock = clock
   }
 
-  /** Follows a read that waits for a connection to `replica`. Call the result when the wait ends. */
-  watch(replica: Node, tryMove: TryMove, connections: Queue['connections']): (isServed: boolean) => void {
+  /** Follows a read that waits for a connection to `replica`, and may leave. Call the result when the wait ends. */
+  watch(replica: Node, tryMove: TryMove, connections: Connections): () => void {
     const queue: Queue = this.#queues.get(replica) ?? {
       reads: new Map(),
       connections,
@@ -85,10 +97,12 @@ export class Overload {
     queue.reads.set(tryMove, queue.age)
     this.#timer ??= inBackground(() => this.#clock.setTimer(this.#step, STEP_MS))
     if (this.#wasProvenWithin(replica, SKIP_QUEUE_MS)) this.#skipQueueSoon()
-    return isServed => {
-      queue.reads.delete(tryMove)
-      if (isServed) queue.servedAt = this.#clock.now()
-    }
+    return () => void queue.reads.delete(tryMove)
+  }
+
+  /** Call it when a read that found the pool full has got its connection, whether or not it was watched. */
+  noteAdvance(replica: Node): void {
+    this.#advancedAt.set(replica, this.#clock.now())
   }
 
   /** Call it before a read is sent to `replica`. */
@@ -99,10 +113,15 @@ export class Overload {
     this.#queues.delete(replica)
   }
 
-  /** Whether a watched read asks `replica` again, which has been busy since `requestedAt`. A quick refusal is final. */
-  shouldRetry(replica: Node, requestedAt: number, ladder: Ladder): boolean {
-    if (replica.waitLimitMs !== undefined || ladder.at(-1)?.hasDefaultLimits !== true) return false
-    return (this.#queues.get(replica)?.servedAt ?? requestedAt) - requestedAt > PATIENCE_STEPS * STEP_MS
+  /** Whether a queued read asks `replica` again, which has been busy since `requestedAt`. A quick refusal is final. */
+  shouldRetry(replica: Node, requestedAt: number, read: ReadPlacement, connections: Connections): boolean {
+    const isForReplicas = isForReplicasOnly(read)
+    const shedsLoad = !isForReplicas && read.ladder.findLast(usesPrimary)?.hasOwnTurnMs === true
+    if (replica.waitLimitMs !== undefined || shedsLoad) return false
+
+    const isBehindReads = isForReplicas && connections.readsOn(replica).length > 0
+    const advancedAt = isBehindReads ? this.#clock.now() : (this.#advancedAt.get(replica) ?? requestedAt)
+    return advancedAt - requestedAt > PATIENCE_STEPS * STEP_MS
   }
 
   /** Times a read that is sent to `node` now. `left`: the overloaded replica that it has left. Call the result at its end. */

@@ -54,6 +54,7 @@ export function primary(options: PrimaryOptions = {}): Rung {
     fenced: true,
     fallback: true,
     hasDefaultLimits: hasDefaultLimits(options),
+    hasOwnTurnMs: options.turnMs !== undefined,
     step: situation => serveOrWaitForSlot(situation, usablePrimary(situation), limit),
   }
 }

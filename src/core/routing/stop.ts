@@ -10,7 +10,9 @@ export interface Stop {
   readonly leave: Leave
   /** Set for a read without a slot on the primary. It queues for a connection as this caller. */
   readonly caller?: Caller | undefined
-  /** @internal `to` is a replica without a free connection, and the read may leave its queue (`overload.ts`). */
+  /** @internal `to` is a replica without a free connection. */
+  readonly isQueued?: boolean
+  /** @internal The read may leave that replica's queue (`overload.ts`). */
   readonly mayMove?: boolean
   /** @internal The overloaded replica that the read has left for this stop. */
   readonly left?: Node
