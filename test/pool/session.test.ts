@@ -42,6 +42,25 @@ test('a transaction runs at the requested isolation level, or not at all', async
   await expect(inside).rejects.toThrow('query() of a transaction has no option "on"')
 })
 
+test.each(['side', 'share', 'logEntry', 'waitSignal', 'bookmark', 'routedReads'])(
+  "an application cannot pass Tidemark's own field %s",
+  async name => {
+    const session = db.session()
+    const options = { [name]: undefined }
+
+    for (const send of [
+      () => session.query('select 1', [], options),
+      () => session.query('select 1', [], Object.create(options)),
+      () => db.eventual.query('select 1', [], options),
+      () => session.transaction(async () => {}, options),
+      () => session.transaction(sql => sql.query('select 1', [], options)),
+      () => db.withOptions(options, () => db.pool.query('select 1')),
+    ]) {
+      await expect(async () => send()).rejects.toThrow(`has no option "${name}"`)
+    }
+  },
+)
+
 test('a serializable transaction goes straight to the primary, even if it is read-only', async () => {
   const session = db.session()
 

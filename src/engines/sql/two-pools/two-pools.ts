@@ -10,7 +10,7 @@ import type { Node } from '../../../core/node/node.js'
 import type { PoolKind } from '../dialect.js'
 import type { SqlNodeSpec } from '../node-specs.js'
 import { OpenWork } from '../open-work.js'
-import type { PoolSide } from './pool-options.js'
+import type { PoolSide } from '../query-options.js'
 import { checkLogins, type Login } from './refusals.js'
 
 export const KINDS: Readonly<Record<PoolSide, PoolKind>> = Object.freeze({
