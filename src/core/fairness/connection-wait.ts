@@ -9,6 +9,6 @@ export interface ConnectionWait {
   readonly caller?: Caller | undefined
   /** The rest of the user's time limit, if the request has waited elsewhere before. */
   readonly leftMs?: number | undefined
-  /** Set for a connection that a client will keep. */
+  /** The pool that the connection counts for, where two pools share the server. */
   readonly share?: Share | undefined
 }

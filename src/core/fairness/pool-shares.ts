@@ -6,9 +6,12 @@
  *
  * **Why a larger pool is not enough.** Further transactions would take the added connections.
  *
- * **What is sound.** The primary gets one connection more than `max`, and the clients of each of the ORM's pools hold at most
- * `max` of them, as they did before. So the clients of one pool always leave a connection for those of the other. A routed
- * statement needs no share, because it releases its connection without waiting for the application.
+ * **What is sound.** The primary gets one connection more than `max`, and each of the ORM's pools holds at most `max` of them,
+ * as it did before. So one pool always leaves a connection for the other.
+ *
+ * **Single statements count too.** They do not wait for the application, but they can wait for the lock of a transaction that does.
+ * An UPDATE of a locked row would otherwise take the last connection from the read for which the lock's owner is waiting. Only
+ * the read pool's plain reads need no share, because they take no row lock. The router's slots limit those.
  *
  * With `deferBegin`, the write pool's transactions can fill a replica's pool too. Only then does a replica get a spare connection.
  */
@@ -48,6 +51,11 @@ export class PoolShares {
 
   isFull(share: Share | undefined): boolean {
     return this.appliesTo(share) && !this.#isClosed && this.#queues[share].taken >= this.max
+  }
+
+  /** Takes a place at once. The share must not be {@link isFull}. */
+  enter(share: Share): Leave {
+    return this.#queues[share].enter(this)
   }
 
   /** See `FairQueue.join`. */

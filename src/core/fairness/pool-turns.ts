@@ -14,7 +14,7 @@ import type { Clock, Timer } from '../support/clock.js'
 import { queueMicrotask } from '../support/timers.js'
 import type { ConnectionWait } from './connection-wait.js'
 import { FairQueue, type HasRoom, type Leave } from './fair-queue.js'
-import type { PoolShares } from './pool-shares.js'
+import type { PoolShares, Share } from './pool-shares.js'
 
 /** Takes a request out of its queue, so that it is never answered. Does nothing after the answer. */
 export type Withdraw = () => void
@@ -61,6 +61,24 @@ export class PoolTurns<L> {
   readonly onGivenBack = (lease?: L): void => {
     if (lease !== undefined) this.#leaveShare(lease)
     if (this.#queue.waitingCount > 0) queueMicrotask(() => this.#queue.move())
+  }
+
+  /** Returns one of the `free` connections at once, unless there is none or the request must wait for its share. */
+  take(free: { take(): L | undefined }, share: Share | undefined): L | undefined {
+    const shares = this.#pool.shares?.()
+    if (!shares?.appliesTo(share)) return free.take()
+    if (shares.isFull(share)) return undefined
+
+    // The place comes first, because the pool calls the application's listeners, which may ask for another connection.
+    const leave = shares.enter(share)
+    let lease: L | undefined
+    try {
+      lease = free.take()
+      return lease
+    } finally {
+      if (lease === undefined) leave()
+      else this.#shareSlots.set(lease, leave)
+    }
   }
 
   /** Resolves to a connection. Rejects with the pool's error, at the deadline, or with the signal's reason. */

@@ -66,3 +66,11 @@ export interface Classifier<C extends SqlClassified> {
   /** Whether a replica would not refuse this write. Then `on: 'replica'` does not count. Default: it would refuse. */
   writesElsewhere?(text: string | undefined): boolean
 }
+
+/**
+ * Whether a read returns the same rows on every connection, and leaves nothing behind. Also true if the application
+ * says so, by the comment `tidemark: replica` or an option.
+ */
+export function runsAnywhere({ statement, standby, state }: SqlClassified): boolean {
+  return statement.kind === 'read' && (state === 'none' || standby)
+}
