@@ -31,7 +31,7 @@ export const INTERRUPTION_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/core/failover/duplicate-nodes.ts', [['slow-address-left', ' || declared.isOnlySlow', '', SLOW]]),
   ...mutantsOf('src/core/execution/slow-address.ts', [
     ['slow-address-not-checked', '!this.#isChecking', 'false', SLOW],
-    ['dead-address-kept', 'node.silentPolls < DEAD_AFTER_POLLS', 'true', address('an address that answers nothing is left')],
+    ['dead-address-kept', ': DEAD_AFTER_POLLS)', ': Infinity)', address('an address that answers nothing is left')],
     [
       'refusing-address-kept',
       'this.#failover.isPollLate',

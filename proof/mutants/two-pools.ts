@@ -4,6 +4,19 @@ import { mutantsOf, type SourceMutant } from './mutant.js'
 const rule = (name: string) =>
   ['test/rules/two-pools.long.test.ts', `two pools keep their routing, on PostgreSQL ${name}`] as const
 const habit = (name: string) => ['test/pool/two-pools.long.test.ts', name] as const
+const locked = (name: string) =>
+  [
+    'test/pool/two-pools-locks.long.test.ts',
+    `statements that wait for a lock, on PostgreSQL leave a connection for an author's read: ${name}`,
+  ] as const
+const silent = (name: string) =>
+  [
+    'test/pool/two-pools-silent-primary.long.test.ts',
+    `the read pool without an answer from the primary, on PostgreSQL ${name}`,
+  ] as const
+const queued = (name: string) => ['src/core/routing/replica-queue.test.ts', name] as const
+
+const LONG_SILENCE = silent('a long silence gives the marked fallback, while db.pool and an author keep waiting')
 
 export const TWO_POOLS_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/engines/sql/two-pools/pool-options.ts', [
@@ -13,6 +26,28 @@ export const TWO_POOLS_MUTANTS: readonly SourceMutant[] = [
       "guarantee: 'read-your-writes' as const",
       "guarantee: 'eventual' as const",
       rule('the primary pool gives a token for a write, which moves only the reads of its author'),
+    ],
+  ]),
+  ...mutantsOf('src/engines/sql/statements.ts', [
+    ['update-takes-spare', 'share: shareOfStatement(classified, options),', '', locked('updates through db.primary.pool')],
+  ]),
+  ...mutantsOf('src/core/read/silent-primary.ts', [
+    ['late-poll-makes-stale', ' || !isLongSilent(primary)', '', silent('a stall makes no read stale')],
+    ['every-pool-leaves-silent-primary', "options.side !== 'replica' || ", '', LONG_SILENCE],
+    ['author-fails-for-silence', 'lowersFence || ', 'true || ', LONG_SILENCE],
+  ]),
+  ...mutantsOf('src/core/routing/overload.ts', [
+    [
+      'report-leaves-slow-queue',
+      'isForReplicas && connections.readsOn(replica).length > 0',
+      'false',
+      queued('reports stay on the replica if they are longer than the limit for connecting'),
+    ],
+    [
+      'report-waits-for-transactions',
+      ' && connections.readsOn(replica).length > 0',
+      '',
+      queued('a report leaves a pool that transactions have filled, because they may be waiting for it'),
     ],
   ]),
   ...mutantsOf('src/engines/sql/database.ts', [

@@ -82,7 +82,7 @@ export class FailoverWait {
   /** Whether there is no primary, and no time to wait for one. It takes a failed poll: one failed connection is not enough. */
   get isOutage(): boolean {
     const { primary } = this.context.cluster
-    const isDown = primary === undefined || (primary.unanswered > 0 && this.#isPrimaryDown && !this.#isRecent(this.#aliveAt))
+    const isDown = primary === undefined || (primary.unanswered > 0 && this.isPrimaryDown && !this.#isRecent(this.#aliveAt))
     return isDown && this.allowedMs === 0
   }
 
@@ -93,7 +93,7 @@ export class FailoverWait {
    */
   holds(need: PrimaryNeed): boolean {
     if (this.limitMs === 0 || this.hasPrimaryFor(need) || this.#isRecent(this.#answeredAt)) return false
-    return (this.hasPrimaryFor('read') || this.#isPrimaryDown) && this.allowedMs > 0
+    return (this.hasPrimaryFor('read') || this.isPrimaryDown) && this.allowedMs > 0
   }
 
   hasPrimaryFor(need: PrimaryNeed): boolean {
@@ -178,7 +178,7 @@ export class FailoverWait {
   }
 
   /** A primary that refuses a login is running. */
-  get #isPrimaryDown(): boolean {
+  get isPrimaryDown(): boolean {
     const { cluster, engine } = this.context
     return cluster.primary?.reachable === false && engine.isLoginRefused?.(cluster.primary.problem?.cause) !== true
   }
@@ -186,7 +186,7 @@ export class FailoverWait {
   /** Whether the primary counts as down although no connection to it was refused or has broken. */
   get isPollLate(): boolean {
     const { cluster, engine } = this.context
-    return this.#isPrimaryDown && engine.rerouteReasonOf(cluster.primary?.problem?.cause, false) !== 'unreachable'
+    return this.isPrimaryDown && engine.rerouteReasonOf(cluster.primary?.problem?.cause, false) !== 'unreachable'
   }
 
   #isRecent(answeredAt: number): boolean {

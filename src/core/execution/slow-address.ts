@@ -21,6 +21,11 @@ import type { FailoverWait, PrimaryCheck } from './failover-wait.js'
 /** After this many polls without any answer, the address is dead. A slow login and a query must fit into them. */
 const DEAD_AFTER_POLLS = 8
 
+/** Whether the primary's address has been silent for so long that a stall or a busy pooler does not explain it. */
+export function isLongSilent({ lacksHandshake, silentPolls }: Node): boolean {
+  return silentPolls >= (lacksHandshake ? SILENT_AFTER : DEAD_AFTER_POLLS)
+}
+
 export class SlowAddress {
   readonly #failover: FailoverWait
   readonly #isAnswering: PrimaryCheck
@@ -43,8 +48,7 @@ export class SlowAddress {
     // An earlier outage may have ended while the node was not the primary, and its polls must not count.
     node.silentPolls = Math.min(node.unanswered, node.silentPolls + 1)
 
-    const isGone = node.lacksHandshake && node.silentPolls >= SILENT_AFTER
-    node.isOnlySlow = this.#failover.isPollLate && !isGone && node.silentPolls < DEAD_AFTER_POLLS
+    node.isOnlySlow = this.#failover.isPollLate && !isLongSilent(node)
 
     const hasOtherAddress = node.declaredPrimary && nodes.some(({ twinOf }) => twinOf === node)
     if (node.isOnlySlow && hasOtherAddress && !this.#isChecking) void inBackground(() => this.#check(node))

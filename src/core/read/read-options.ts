@@ -51,6 +51,8 @@ export interface RouteOptions {
   readonly on?: 'primary' | 'replica' | undefined
   /** @internal Set for a connection that a client will keep. */
   readonly share?: Share | undefined
+  /** @internal Set if one of the two pools has sent the read. */
+  readonly side?: 'primary' | 'replica' | undefined
   /** @internal Rows reach the caller before the answer is whole. */
   readonly isStream?: boolean | undefined
   /** @internal For a caller with sockets of its own: the server that its socket to a balanced address leads to. */
