@@ -2,7 +2,7 @@
 import type { ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import { chmodSync, mkdtempSync, readdirSync, rmSync } from 'node:fs'
-import { createServer, IncomingMessage, ServerResponse } from 'node:http'
+import { createServer, IncomingMessage, request, ServerResponse } from 'node:http'
 import { type AddressInfo, Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -16,6 +16,7 @@ import { PRESET_NAMES } from '../../src/cli/demo/presets.js'
 import { POLICY_NAMES, type PolicyName, type Score, Scoreboard } from '../../src/cli/demo/scoreboard.js'
 import { authorOf, rememberPost } from '../../src/cli/demo/visitor.js'
 import { allProcesses, commandLine } from '../../src/testing/process-info.js'
+import { chromiumMissing, launch } from '../dashboard/served-dashboard.js'
 import { until } from '../support/database.js'
 import { PATIENCE_MS } from '../support/patience.js'
 import { CompiledCli } from './compiled-cli.js'
@@ -183,6 +184,56 @@ describe('the page', () => {
     await settings({ policy: 'tidemark' })
     await author.get('/me')
     expect(await scoreOf('tidemark')).toMatchObject({ reads: 1, ownReads: 0, violations: 0 })
+  })
+
+  test('every policy shows the photos of earlier turns once, in order, however far the replicas lag', async () => {
+    onTestFinished(async () => void (await settings({ lagMs: String(LAG_MS) })))
+    await settings({ policy: 'primary', lagMs: '60000' })
+    const author = new Browser(url, NO_SIGNAL)
+    const posted: string[] = []
+
+    for (const policy of ['tidemark', 'commit wait', 'tidemark', 'primary', 'tidemark', 'commit wait', 'any replica']) {
+      posted.unshift(`Turn ${posted.length}`)
+      await author.post('/photos', { caption: posted[0]! })
+      await settings({ policy })
+      expect((await author.get('/me')).match(/Turn \d+(?=<\/span>)/g), policy).toEqual(posted)
+    }
+
+    // The control: the replicas still lag.
+    expect(await author.post('/photos', { caption: 'Too late' })).toContain('Your photo is missing!')
+  })
+
+  test('a post that is in flight when the turn passes reaches the next cluster', async () => {
+    await settings({ policy: 'primary' })
+    // The server sends "100 Continue" as it starts the handler, which then waits for the body.
+    const post = request(`${url}/photos`, { method: 'POST', headers: { expect: '100-continue' } })
+    await once(post, 'continue')
+
+    const passed = settings({ policy: 'commit wait' })
+    // A change of the lag gives the turn some time to pass, if it does not wait for the post.
+    for (const lagMs of [LAG_MS + 1, LAG_MS]) await settings({ lagMs: String(lagMs) })
+    expect((await state()).policy).toBe('primary')
+    post.on('response', response => response.resume()).end('caption=Just+in+time')
+    await passed
+
+    expect(await new Browser(url, NO_SIGNAL).get('/feed')).toContain('Just in time')
+  })
+
+  test.skipIf(chromiumMissing !== undefined)('on a phone, the first screen has the photos and names the policy', async () => {
+    const browser = await launch()
+    onTestFinished(() => browser.close())
+    const viewport = { width: 390, height: 664 }
+    const page = await browser.newPage({ viewport })
+    page.setDefaultTimeout(PATIENCE_MS)
+    await page.goto(url)
+    await page.getByLabel('Policies take turns').uncheck()
+    await page.getByLabel('Tidemark: sessions').click()
+    await page.getByRole('link', { name: 'Tidemark: sessions' }).waitFor()
+    await page.locator('#profile li').first().waitFor({ state: 'attached' })
+
+    const bottom = "document.querySelector('#profile li').getBoundingClientRect().bottom + scrollY"
+    expect(await page.evaluate(bottom)).toBeLessThan(viewport.height)
+    expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(viewport.width)
   })
 
   test('numbers arrive without being requested', async () => {

@@ -120,8 +120,13 @@ export class Backend {
     await Promise.all(this.#clusters.map(cluster => cluster.setLag(ms)))
   }
 
-  async close(): Promise<void> {
+  /** Resolves when no change of the lag and no failover is in flight. Never rejects. */
+  async settled(): Promise<void> {
     await Promise.all(this.#clusters.map(cluster => cluster.settled()))
+  }
+
+  async close(): Promise<void> {
+    await this.settled()
     this.#commitWaitDashboard.close()
     await Promise.all([this.#tidemark.close(), this.#withCommitWait.close()])
     await Promise.all(this.#pools.map(({ pool }) => pool.end()))

@@ -11,7 +11,9 @@ export interface DemoEngine {
   /** Includes the canary's table, so that the demo does not begin with a migration that its replicas lack. */
   readonly schema: readonly string[]
   openPool(url: string): RawPool
-  /** The application's SQL is PostgreSQL's. The returned policy sends it in the engine's own notation. */
+  /** The application's SQL is PostgreSQL's. Returns it in the engine's own notation. */
+  translate(sql: string): string
+  /** The returned policy translates all of its statements. */
   translating<Name extends string>(policy: Policy<Name>): Policy<Name>
 }
 
@@ -33,6 +35,7 @@ const postgres: DemoEngine = {
     const pool = new (requirePg().Pool)({ connectionString: url, connectionTimeoutMillis: CONNECT_MS })
     return pool.on('error', () => {}) // The pool replaces a broken idle connection.
   },
+  translate: sql => sql,
   translating: policy => policy,
 }
 
@@ -47,6 +50,7 @@ const mysql: DemoEngine = {
     mysqlCanary(CANARY_DEFAULTS.table).create,
   ],
   openPool: url => requireMysql().createPool({ uri: url, connectTimeout: CONNECT_MS }).promise(),
+  translate: forMysql,
   translating: policy => ({
     name: policy.name,
     listener: handler =>

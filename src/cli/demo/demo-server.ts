@@ -10,6 +10,7 @@ import type { Policy } from './policies.js'
 import { PRESET_NAMES, presetNamed } from './presets.js'
 import { readForm, send, sendHtml, sendText } from './respond.js'
 import { POLICY_NAMES, type PolicyName, Scoreboard } from './scoreboard.js'
+import { Turns } from './turns.js'
 import { authorOf } from './visitor.js'
 import { type Handler, type ListenOptions, routeOf, WebServer } from './web-server.js'
 
@@ -21,7 +22,7 @@ export class DemoServer {
   readonly scoreboard: Scoreboard<PolicyName>
   readonly #backend: Backend
   readonly #web: WebServer
-  #policy: Policy<PolicyName>
+  readonly #turns: Turns
 
   /** Rejects if the port is in use or not allowed. */
   static async listen(backend: Backend, { host, port, onError }: ListenOptions): Promise<DemoServer> {
@@ -33,19 +34,21 @@ export class DemoServer {
   private constructor(backend: Backend, onError: ListenOptions['onError']) {
     this.#backend = backend
     this.scoreboard = new Scoreboard(POLICY_NAMES, backend.nodes)
-    this.#policy = backend.policies[0]!
+    this.#turns = new Turns(backend)
+
+    const listeners = new Map(backend.policies.map(policy => [policy.name, this.#photoListener(policy)]))
+    const underCurrentPolicy: Handler = (req, res) => listeners.get(this.#turns.current)!(req, res)
     const routes = new Map<string, Handler>([
       ['GET /', (req, res) => this.#showPage(req, res)],
       ['GET /app.js', (_, res) => send(res, 200, 'text/javascript', pageFile('replicas.js'))],
       ['POST /settings', (req, res) => this.#change(req, res)],
-      ['POST /promote', (_, res) => this.#promote(res)],
+      ['POST /promote', (_, res) => this.#turns.betweenHandovers(() => this.#promote(res))],
+      ['POST /photos', (req, res) => this.#turns.betweenHandovers(() => underCurrentPolicy(req, res))],
     ])
-    const listeners = new Map(backend.policies.map(policy => [policy, this.#photoListener(policy)]))
     this.#web = new WebServer({
       handlerFor: route =>
-        Object.hasOwn(photoRoutes, route)
-          ? listeners.get(this.#policy)
-          : (routes.get(route) ?? dashboardHandler(route, backend.dashboards)),
+        routes.get(route) ??
+        (Object.hasOwn(photoRoutes, route) ? underCurrentPolicy : dashboardHandler(route, backend.dashboards)),
       state: () => this.state,
       onError,
     })
@@ -57,18 +60,20 @@ export class DemoServer {
 
   get state(): DemoState {
     const { lagMs, preset, nodes, blocked } = this.#backend
-    const { primary, down, failover } = this.#backend.clusterOf(this.#policy.name)
+    const policy = this.#turns.current
+    const { primary, down, failover } = this.#backend.clusterOf(policy)
     const scores = this.scoreboard.scores()
-    return { policy: this.#policy.name, lagMs, preset, nodes, primary, down, failover: { ...failover.state, blocked }, scores }
+    return { policy, lagMs, preset, nodes, primary, down, failover: { ...failover.state, blocked }, scores }
   }
 
-  /** From the next request on, this policy decides which server answers the application's reads. */
-  usePolicy(name: PolicyName): void {
-    this.#policy = this.#backend.policies.find(policy => policy.name === name)!
+  /** Once this resolves, the policy decides which server answers the application's reads. */
+  usePolicy(name: PolicyName): Promise<void> {
+    return this.#turns.passTo(name)
   }
 
-  close(): Promise<void> {
-    return this.#web.close()
+  async close(): Promise<void> {
+    await this.#web.close()
+    await this.#turns.settled()
   }
 
   #photoListener(policy: Policy<PolicyName>): Handler {
@@ -100,7 +105,7 @@ export class DemoServer {
         `Expected policy (${POLICY_NAMES.join(', ')}), preset (${PRESET_NAMES.join(', ')}) or lagMs (0 to ${MAX_LAG_MS}).`,
       )
     }
-    if (policy !== undefined) this.#policy = policy
+    if (policy !== undefined) await this.usePolicy(policy.name)
     if (preset !== undefined && preset !== this.#backend.preset) {
       await this.#backend.usePreset(preset)
       // The old numbers belong to the old preset.

@@ -1,11 +1,12 @@
 /** A primary with lagging replicas and a table of photos. Its servers have the names that the demo's page shows. */
 import type { Cluster } from '../../testing/index.js'
 import type { ToolEngine, VerifiedNode } from '../../verify/engines/tool-engine.js'
-import { demoEngine } from './demo-engine.js'
+import { type DemoEngine, demoEngine } from './demo-engine.js'
 import { Failover } from './failover.js'
 import { serverName } from './server-name.js'
 
 export const MAX_LAG_MS = 60_000
+const PHOTOS_PER_COPY = 500
 
 export interface LaggingClusterOptions {
   readonly engine: ToolEngine
@@ -19,7 +20,9 @@ export class LaggingCluster {
   readonly nodes: readonly VerifiedNode[]
   readonly failover: Failover
   readonly #cluster: Cluster
+  readonly #engine: DemoEngine
   #lagMs: number
+  #isCatchingUp = false
   #applyingLag: Promise<void> | undefined
 
   /** If the start fails, it removes the servers again. */
@@ -30,15 +33,16 @@ export class LaggingCluster {
       await cluster.caughtUp()
 
       for (const node of cluster.replicas) await cluster.lag(node, lagMs)
-      return new LaggingCluster(cluster, lagMs)
+      return new LaggingCluster(cluster, demoEngine(engine.name), lagMs)
     } catch (error) {
       await cluster.close()
       throw error
     }
   }
 
-  private constructor(cluster: Cluster, lagMs: number) {
+  private constructor(cluster: Cluster, engine: DemoEngine, lagMs: number) {
     this.#cluster = cluster
+    this.#engine = engine
     this.#lagMs = lagMs
     this.failover = new Failover(cluster, node => cluster.lag(node, this.#lagMs))
     this.nodes = cluster.nodes.map(node => ({ url: cluster.url(node), name: serverName(cluster, node) }))
@@ -74,6 +78,37 @@ export class LaggingCluster {
     return this.#applyingLag
   }
 
+  /**
+   * Appends the photos that only `source` has. Only one cluster takes posts at a time, so this one's photos are the first ones of
+   * `source`. They are matched by their number, because a failover makes the clusters' ids differ.
+   */
+  async copyPhotosFrom(source: LaggingCluster): Promise<void> {
+    for (;;) {
+      const [own] = await this.#onPrimary<{ photos: unknown }>('select count(*) as photos from photos')
+      const missing = await source.#onPrimary<{ author: string; caption: string }>(
+        `select author, caption from photos order by id limit ${PHOTOS_PER_COPY} offset ${Number(own!.photos)}`,
+      )
+      if (missing.length === 0) return
+
+      const rows = missing.map((_, row) => `($${2 * row + 1}, $${2 * row + 2})`)
+      const values = missing.flatMap(({ author, caption }) => [author, caption])
+      await this.#onPrimary(`insert into photos (author, caption) values ${rows.join(', ')}`, values)
+      if (missing.length < PHOTOS_PER_COPY) return
+    }
+  }
+
+  /** Lets the replicas apply all commits so far at once, and then makes them lag again. Calls must not overlap. */
+  async catchUp(): Promise<void> {
+    this.#isCatchingUp = true
+    try {
+      await this.setLag(this.#lagMs)
+      await this.#cluster.caughtUp()
+    } finally {
+      this.#isCatchingUp = false
+      await this.setLag(this.#lagMs)
+    }
+  }
+
   /** Resolves when no change of the lag and no failover is in flight. Never rejects. */
   async settled(): Promise<void> {
     await this.#applyingLag?.catch(() => {})
@@ -84,11 +119,19 @@ export class LaggingCluster {
     return this.#cluster.close()
   }
 
+  #onPrimary<Row extends object>(sql: string, values?: readonly unknown[]): Promise<Row[]> {
+    return this.#cluster.query<Row>(this.#cluster.primary, this.#engine.translate(sql), values)
+  }
+
+  get #wantedLagMs(): number {
+    return this.#isCatchingUp ? 0 : this.#lagMs
+  }
+
   async #applyLag(): Promise<void> {
     let applied: number
     do {
       await this.failover.ended
-      applied = this.#lagMs
+      applied = this.#wantedLagMs
       try {
         await Promise.all(this.failover.standbys.map(node => this.#cluster.lag(node, applied)))
       } catch (error) {
@@ -96,6 +139,6 @@ export class LaggingCluster {
         if (!this.failover.isUnderWay) throw error
         applied = Number.NaN
       }
-    } while (applied !== this.#lagMs)
+    } while (applied !== this.#wantedLagMs)
   }
 }

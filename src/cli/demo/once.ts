@@ -28,7 +28,7 @@ const MAX_BACK_OFF_MS = 1_000
  */
 export async function runScenario(server: DemoServer, options: OnceOptions): Promise<void> {
   for (const policy of POLICY_NAMES) {
-    server.usePolicy(policy)
+    await server.usePolicy(policy)
     await runPolicy(server.url, policy, server.state.lagMs, options)
   }
 }

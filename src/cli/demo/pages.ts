@@ -87,6 +87,7 @@ export function demoPage({ policy, lagMs, preset, nodes, primary, down, failover
 <p class="legend">Reads by node: ${nodes.map((node, index) => html`<span data-legend="${node}"><i class="node-${index}"></i>${node}<small>${roleOf(node, { primary, down })}</small></span> `)}
   <span data-legend="${SESSION_CACHE}"${preset === 'write-through-cache' ? '' : html` hidden`}><i class="node-cache"></i>memory</span></p>
 <div class="panels">
+  <p class="turn">Where reads go now: <a id="turn" href="#policies">${ABOUT[policy].title}</a></p>
   <section class="panel">
     <h2>The author <small>posts, and looks at their own profile at once</small></h2>
     <form id="post" class="post" method="post" action="/photos">

@@ -65,6 +65,7 @@ function showState(state) {
   const { about } = [...preset.options].find(option => option.value === state.preset).dataset
   find('[data-policy=tidemark] [data-value=about]').textContent = about
   find('[data-legend=session-cache]').hidden = state.preset !== 'write-through-cache'
+  find('#turn').textContent = find(`[data-policy="${state.policy}"] .name`).textContent.trim()
   showFailover(state)
   for (const score of state.scores) showScore(find(`[data-policy="${score.name}"]`), score, score.name === state.policy)
 }
