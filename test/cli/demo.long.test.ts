@@ -226,7 +226,7 @@ describe('the page', () => {
     const page = await browser.newPage({ viewport })
     page.setDefaultTimeout(PATIENCE_MS)
     await page.goto(url)
-    await page.getByLabel('Policies take turns').uncheck()
+    await page.getByLabel('Modes take turns').uncheck()
     await page.getByLabel('Tidemark: sessions').click()
     await page.getByRole('link', { name: 'Tidemark: sessions' }).waitFor()
     await page.locator('#profile li').first().waitFor({ state: 'attached' })

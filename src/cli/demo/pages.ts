@@ -64,14 +64,14 @@ export function demoPage({ policy, lagMs, preset, nodes, primary, down, failover
 <header class="top">
   <h1>Tidemark</h1>
   <p>One primary and <output id="replicas">${replicas(nodes.filter(node => node !== primary && !down.includes(node)).length)}</output>:
-  every write <strong>shows <output id="lag-text">${lagText(lagMs)}</output> late on a replica</strong>. Change the lag, and see what each policy costs.</p>
+  every write <strong>shows <output id="lag-text">${lagText(lagMs)}</output> late on a replica</strong>. Change the lag, and see what each mode costs.</p>
   ${dashboardLinks({ sessions: 'sessions', 'commit-wait': 'commit wait' })}
 </header>
 <form id="controls" class="controls">
   <label class="lag">Replicas lag by <input type="range" name="lag" autocomplete="off" min="0" max="${stops.length - 1}" value="${stops.indexOf(lagMs)}" data-stops="${stops.join()}">
     <output id="lag-value">${lagText(lagMs)}</output></label>
   <label><input type="checkbox" id="auto-post" checked> Auto-post</label>
-  <label><input type="checkbox" id="take-turns" checked> Policies take turns</label>
+  <label><input type="checkbox" id="take-turns" checked> Modes take turns</label>
   <label>Sessions’ preset <select name="preset" autocomplete="off">${[...new Set([...PRESET_NAMES, preset])].map(
     name => html`<option data-about="${ABOUT_PRESET[name]}"${name === preset ? html` selected` : ''}>${name}</option>`,
   )}</select></label>
@@ -122,7 +122,7 @@ function policyCard(name: PolicyName, checked: boolean, nodes: readonly string[]
 </label>`
 }
 
-const STORY_TO_COME = 'This kills the primary and promotes a replica. Under every policy, requests wait for the new primary.'
+const STORY_TO_COME = 'This kills the primary and promotes a replica. In every mode, requests wait for the new primary.'
 
 /** A node's role for the legend of the page's bars, such as `(down)`. Empty for a running replica. */
 function roleOf(node: string, { primary, down }: Pick<DemoState, 'primary' | 'down'>): string {
