@@ -15,7 +15,7 @@ const photos = pgTable('photos', {
 
 export async function createApp(config: TidemarkConfig, port = 0) {
   const db = await tidemark(config)
-  const orm = drizzle(db.pool)
+  const orm = drizzle({ client: db.pool })
 
   const app = express()
   app.use(express.urlencoded())

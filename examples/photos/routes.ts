@@ -10,7 +10,7 @@ import * as pages from './pages.js'
 import { ALBUMS, photos } from './schema.js'
 
 export function albumRoutes(db: Tidemark): Router {
-  const orm = drizzle(db.pool)
+  const orm = drizzle({ client: db.pool })
   const router = checkedRouter()
 
   router.post('/albums/:album', async (req, res) => {
@@ -51,7 +51,7 @@ export function albumRoutes(db: Tidemark): Router {
 }
 
 export function sharingRoutes(db: Tidemark, notifier: Notifier): Router {
-  const orm = drizzle(db.pool)
+  const orm = drizzle({ client: db.pool })
   const router = checkedRouter()
 
   router.post('/albums/:album/:id/share', async (req, res, next) => {

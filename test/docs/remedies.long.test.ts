@@ -404,7 +404,7 @@ class SharedCache extends Cache {
 /** A visitor refills Drizzle's cache while the replica lacks a write. The result is what the cache holds after the commit. */
 async function cachedAfterWrite(site: Site, remedy?: 'latest' | 'hint' | 'background' | 'invalidate'): Promise<number> {
   const cache = new SharedCache()
-  const orm = drizzle(site.pool, { cache })
+  const orm = drizzle({ client: site.pool, cache })
   const version = sql<number>`${sql.raw(remedy === 'hint' ? HINT : '')} ${documents.version}`
   const find = async () => (await orm.select({ version }).from(documents))[0]!.version
   const fill = () => {

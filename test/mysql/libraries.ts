@@ -38,7 +38,7 @@ export const LIBRARIES: Record<string, (pool: Pool, flavor: 'mysql' | 'mariadb')
   Drizzle(pool) {
     const photos = mysqlTable('photos', { id: int().primaryKey().autoincrement(), title: varchar({ length: 80 }) })
     const here = mysqlTable('here', { node: varchar({ length: 9 }) })
-    const orm = drizzle(pool)
+    const orm = drizzle({ client: pool })
     return {
       add: async title => orm.insert(photos).values({ title }),
       addInTransaction: (title, fails) =>

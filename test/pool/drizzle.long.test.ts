@@ -11,6 +11,7 @@ let setup: Setup
 
 beforeAll(async () => {
   setup = await setUp({ waitForCatalog: true })
+  // Applications on Drizzle 0.45 may still pass the pool directly.
   await drizzle(setup.db.pool).execute('create table notes (id serial primary key, title text not null unique)')
   await knowsTable(setup.db, 'notes')
 })
@@ -18,7 +19,7 @@ beforeAll(async () => {
 afterAll(() => setup?.close())
 
 test('works as usual', async () => {
-  const orm = drizzle(setup.db.pool)
+  const orm = drizzle({ client: setup.db.pool })
   const [first] = await orm.insert(notes).values({ title: 'first' }).returning()
   expect(first).toEqual({ id: expect.any(Number), title: 'first' })
   expect(await orm.select().from(notes).where(eq(notes.id, first!.id))).toEqual([first])
@@ -52,7 +53,7 @@ test('works as usual', async () => {
 
 test('a prepared statement, and a read-only transaction on a replica', async () => {
   const { db } = setup
-  const orm = drizzle(db.pool)
+  const orm = drizzle({ client: db.pool })
   const prepared = orm.select().from(notes).where(eq(notes.title, 'first')).prepare('first_note')
   await setup.cluster.caughtUp()
   await db.session().run(async () => {
@@ -65,7 +66,7 @@ test('a prepared statement, and a read-only transaction on a replica', async () 
 })
 
 test('a query that is not awaited within session.run belongs to the session nevertheless', async () => {
-  const orm = drizzle(setup.db.pool)
+  const orm = drizzle({ client: setup.db.pool })
   const session = setup.db.session()
   await session.run(() => orm.insert(notes).values({ title: 'lazy' }))
   expect(session.history.writes.isZero).toBe(false)

@@ -13,7 +13,7 @@ type Read = (tenant: string) => Promise<{ title: string | null }[]>
 const notes = pgTable('notes', { tenant: text(), title: text() })
 
 function withDrizzle(pool: pg.Pool): { readOnly: Read; byDefault: Read } {
-  const [orm, sql] = [drizzle(pool), drizzleSql]
+  const [orm, sql] = [drizzle({ client: pool }), drizzleSql]
   const readOnly: Read = tenant =>
     orm.transaction(
       async tx => {

@@ -23,7 +23,7 @@ async function openTidemark() {
 }
 
 const db = mode === PLAIN ? undefined : await openTidemark()
-const orm = drizzle(db?.pool ?? new pg.Pool({ ...POOL, connectionString: primary }))
+const orm = drizzle({ client: db?.pool ?? new pg.Pool({ ...POOL, connectionString: primary }) })
 const notes = pgTable('notes', { id: integer('id'), owner: integer('owner'), body: text('body') })
 const notesWith = (column: Column, value: number) => orm.select().from(notes).where(eq(column, value))
 

@@ -36,7 +36,7 @@ test('a write without a session is logged once for each place, when the process 
   for (let round = 0; round < 2; round++) {
     await db.pool.query(WRITE)
     await client.query(WRITE)
-    await drizzle(db.pool).transaction(async tx => void (await tx.execute(sql.raw(WRITE))))
+    await drizzle({ client: db.pool }).transaction(async tx => void (await tx.execute(sql.raw(WRITE))))
     await db.pool.query('select * from notes')
     await db.pool.query('create table if not exists other ()')
   }
@@ -84,7 +84,7 @@ test("with 'error' it is refused, and db.background says that it is meant", asyn
 
   const session = db.session()
   await session.run(async () => {
-    await db.background.run(() => drizzle(db.pool).execute(sql.raw(write)))
+    await db.background.run(() => drizzle({ client: db.pool }).execute(sql.raw(write)))
     await db.background.pool.query(write)
   })
   expect(session.changed).toBe(false)

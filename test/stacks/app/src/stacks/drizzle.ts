@@ -23,9 +23,9 @@ const libraryOf = (orm: NodePgDatabase): Library => ({
 })
 
 export const withOwnPool: Stack['withOwnPool'] = async url =>
-  libraryOf(drizzle(new pg.Pool({ connectionString: url, onConnect })))
+  libraryOf(drizzle({ client: new pg.Pool({ connectionString: url, onConnect }) }))
 
 export const byRecipe: Stack['byRecipe'] = async config => {
   const db = await tidemark({ ...config, pool: { onConnect } })
-  return [db, libraryOf(drizzle(db.pool))]
+  return [db, libraryOf(drizzle({ client: db.pool }))]
 }
