@@ -24,7 +24,7 @@ const ONLY_FOR = {
   rounds: ['unleash', 'unleash-cost', 'relief', 'primary', 'overhead', 'proxy'],
   only: ['unleash', 'relief', 'primary', 'outage', 'overhead', 'fleet', 'clients'],
   rate: ['unleash', 'unleash-cost', 'relief', 'primary', 'outage'],
-  baseline: ['unleash', 'unleash-cost'],
+  baseline: ['unleash', 'unleash-cost', 'overhead'],
   keep: ['unleash', 'unleash-cost'],
   'dry-run': ['unleash'],
 }
@@ -57,7 +57,7 @@ Options:
   -h, --help       Show this
 
 Options of unleash and unleash-cost:
-      --baseline TARBALL  Also measure this other build of Tidemark
+      --baseline TARBALL  Also measure this other build of Tidemark. overhead takes it too, also several times
       --keep FOLDER       Install below FOLDER, and keep the installation for the next run
       --dry-run           unleash only: compare each mode's dry run with the share that the replica then serves
 
@@ -92,7 +92,7 @@ function parsed() {
         rounds: { type: 'string' },
         rate: { type: 'string' },
         only: { type: 'string', multiple: true },
-        baseline: { type: 'string' },
+        baseline: { type: 'string', multiple: true },
         keep: { type: 'string' },
         'dry-run': { type: 'boolean' },
         help: { type: 'boolean', short: 'h', default: false },
@@ -122,12 +122,15 @@ for (const [option, names] of Object.entries(ONLY_FOR)) {
 const rounds = wholeNumber('--rounds', values.rounds, 1, 100)
 const rate = wholeNumber('--rate', values.rate, name.startsWith('unleash') ? 5 : 50, 10_000)
 const engine = oneOf('--engine', values.engine, ['postgres', 'mysql'])
-const { quick, only, baseline, keep, 'dry-run': dryRun } = values
-if (baseline !== undefined && !existsSync(baseline))
-  refuse(`--baseline is a tarball from 'npm pack', but '${baseline}' does not exist`)
+const { quick, only, baseline: baselines = [], keep, 'dry-run': dryRun } = values
+const [baseline] = baselines
+for (const tarball of baselines) {
+  if (!existsSync(tarball)) refuse(`--baseline is a tarball from 'npm pack', but '${tarball}' does not exist`)
+}
+if (baselines.length > 1 && name !== 'overhead') refuse(`${name} takes one --baseline, not ${baselines.length}`)
 if (dryRun && (baseline ?? rounds ?? rate) !== undefined) refuse('--dry-run takes no --baseline, --rounds or --rate')
 const { run } = await BENCHMARKS[name]()
 const progress = text => process.stderr.isTTY && process.stderr.write(`\r\x1b[K${text}`)
-const { result, table } = await run({ quick, engine, rounds, rate, only, baseline, keep, dryRun, progress })
+const { result, table } = await run({ quick, engine, rounds, rate, only, baseline, baselines, keep, dryRun, progress })
 progress('')
 console.log(values.json ? JSON.stringify(result) : table)

@@ -8,6 +8,7 @@ import type { Cluster } from 'tidemark/testing'
 import { isChosen } from '../measure.mjs'
 import { IN_FLIGHT } from '../operations.mjs'
 import { overhead as tableOf } from '../page/blocks.mjs'
+import { type Build, CHECKOUT, unpackBaseline } from './baseline.js'
 import { type Comparison, compare } from './comparison.js'
 import { ENGINES, type EngineName } from './engines.js'
 import { PLAIN } from './protocol.js'
@@ -20,6 +21,8 @@ interface Options {
   readonly quick: boolean
   readonly rounds?: number | undefined
   readonly only?: readonly string[] | undefined
+  /** Tarballs of other builds. */
+  readonly baselines?: readonly string[] | undefined
   readonly progress: (text: string) => void
 }
 
@@ -32,15 +35,16 @@ const LEFT_OUT = `CPU is the main thread's, ± one standard error. It leaves out
 polling between turns, the database servers, and the verification of returned tokens.`
 
 export async function run(options: Options): Promise<{ result: object; table: string }> {
-  const { engine = 'postgres', only } = options
+  const { engine = 'postgres', only, baselines = [] } = options
   const workloads = chooseWorkloads(WORKLOADS[engine], only)
   const { start, prepare, describe } = ENGINES[engine]
+  const builds = [CHECKOUT, ...baselines.map(unpackBaseline)]
 
   const cluster = await start()
   try {
     await prepare(cluster)
     const rows: Row[] = []
-    for (const workload of workloads) rows.push(...(await measure(workload, cluster, options)))
+    for (const workload of workloads) rows.push(...(await measure(workload, cluster, builds, options)))
 
     warnOfControls(rows)
     const ratios = Object.fromEntries(rows.map(([name, comparison]) => [name, { [IN_FLIGHT]: comparison }]))
@@ -59,16 +63,17 @@ function chooseWorkloads(all: readonly Workload[], only: Options['only']): Workl
   return chosen
 }
 
-async function measure(workload: Workload, cluster: Cluster, { quick, rounds, progress }: Options): Promise<Row[]> {
+async function measure(workload: Workload, cluster: Cluster, builds: readonly Build[], options: Options): Promise<Row[]> {
+  const { quick, rounds, progress } = options
   const size = quick ? QUICK : FULL
   const roundCount = rounds ?? size.rounds
   const title = workload.rows.join(', ')
   await cluster.caughtUp()
 
-  const start = (mode: string) => new Variant(workload, mode, cluster.urls)
+  const start = (mode: string, build = CHECKOUT) => new Variant(workload, mode, cluster.urls, build)
   const plain = start(PLAIN)
   const control = start(PLAIN)
-  const ours = workload.rows.map(start)
+  const ours = workload.rows.flatMap(mode => builds.map(build => start(mode, build)))
   const variants = [plain, control, ...ours]
   try {
     progress(`${title}: warming up`)
@@ -80,7 +85,7 @@ async function measure(workload: Workload, cluster: Cluster, { quick, rounds, pr
     }
 
     if (workload.readsFromReplica) for (const variant of ours) await checkReplicaReads(variant)
-    return ours.map(variant => [variant.mode, compare(variant.rounds, plain.rounds, control.rounds)])
+    return ours.map(variant => [variant.name, compare(variant.rounds, plain.rounds, control.rounds)])
   } finally {
     await Promise.all(variants.map(variant => variant.stop()))
   }
@@ -88,7 +93,7 @@ async function measure(workload: Workload, cluster: Cluster, { quick, rounds, pr
 
 /** Reads that all fall back to the primary would measure another path than the row names. */
 async function checkReplicaReads(variant: Variant): Promise<void> {
-  if ((await variant.replicaReads()) === 0) throw new Error(`${variant.mode}: no replica has served a read`)
+  if ((await variant.replicaReads()) === 0) throw new Error(`${variant.name}: no replica has served a read`)
 }
 
 /** On the standard error, so that it is also seen when `--json` goes to a file. */

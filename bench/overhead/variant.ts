@@ -3,6 +3,7 @@ import { type ChildProcess, fork } from 'node:child_process'
 import { once } from 'node:events'
 import { Agent, get, type IncomingMessage } from 'node:http'
 import { text } from 'node:stream/consumers'
+import type { Build } from './baseline.js'
 import { inFlight } from './in-flight.js'
 import { type Arguments, type Commands, type Cost, type Ready, ROWS } from './protocol.js'
 import type { Workload } from './workloads.js'
@@ -11,7 +12,8 @@ import type { Workload } from './workloads.js'
 const STEADY_HEAP = ['--min-semi-space-size=16', '--max-semi-space-size=16', '--no-memory-reducer', '--no-flush-bytecode']
 
 export class Variant {
-  readonly mode: string
+  /** The mode, and the version of a baseline. */
+  readonly name: string
   /** The cost per operation in each round so far. */
   readonly rounds: Cost[] = []
   readonly #child: ChildProcess
@@ -20,10 +22,10 @@ export class Variant {
   readonly #agent = new Agent({ keepAlive: true })
   #requests = 0
 
-  constructor({ program, operation }: Workload, mode: string, [primary, ...replicas]: readonly string[]) {
+  constructor({ program, operation }: Workload, mode: string, [primary, ...replicas]: readonly string[], build: Build) {
     const args: Arguments = { mode, operation, primary: primary!, replicas }
-    this.mode = mode
-    this.#child = fork(new URL(`programs/${program}.js`, import.meta.url), [JSON.stringify(args)], { execArgv: STEADY_HEAP })
+    this.name = build.version === undefined ? mode : `${mode} (${build.version})`
+    this.#child = fork(new URL(`${program}.js`, build.programs), [JSON.stringify(args)], { execArgv: STEADY_HEAP })
     this.#exited = once(this.#child, 'exit')
     this.#ready = this.#nextMessage()
   }
@@ -52,7 +54,7 @@ export class Variant {
     const request = get({ host: '127.0.0.1', port, path: `/${this.#requests++ % ROWS}`, agent: this.#agent })
     const [response] = (await once(request, 'response')) as [IncomingMessage]
     const body = await text(response)
-    if (response.statusCode !== 200) throw new Error(`${this.mode}: ${body}`)
+    if (response.statusCode !== 200) throw new Error(`${this.name}: ${body}`)
   }
 
   #send<C extends keyof Commands>(command: C, count?: number): Promise<Awaited<ReturnType<Commands[C]>>> {
@@ -61,7 +63,7 @@ export class Variant {
   }
 
   async #nextMessage<T>(): Promise<T> {
-    const failed = this.#exited.then(() => Promise.reject(new Error(`the process of '${this.mode}' has ended`)))
+    const failed = this.#exited.then(() => Promise.reject(new Error(`the process of '${this.name}' has ended`)))
     const [{ value }] = await Promise.race([once(this.#child, 'message'), failed])
     return value
   }

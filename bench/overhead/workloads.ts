@@ -27,7 +27,7 @@ export const WORKLOADS: Readonly<Record<EngineName, readonly Workload[]>> = {
   postgres: [
     { program: 'drizzle', rows: ['request', 'requestWaiting'], ...REQUESTS },
     { program: 'sequelize', rows: ['sequelize'], ...REQUESTS },
-    { program: 'postgres', ...single('read'), ...READS },
+    { program: 'postgres', operation: 'read', rows: ['read', 'replicaPoolRead'], ...READS },
     { program: 'postgres', ...single('clientRead'), ...READS },
     { program: 'postgres', ...single('write'), ...WRITES },
     { program: 'postgres', ...single('transaction'), ...SLOW_WRITES },

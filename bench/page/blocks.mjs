@@ -17,6 +17,7 @@ const PATHS = {
   requestWaiting: 'whole request, with commit wait',
   sequelize: 'whole request, Sequelize with sessions',
   read: 'read',
+  replicaPoolRead: 'read, by `db.replica.pool`',
   clientRead: 'read on a checked-out client',
   fencedRead: 'read, by `session`',
   poolRead: 'read, by `db.pool`',

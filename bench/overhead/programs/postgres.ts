@@ -1,4 +1,4 @@
-/** One operation of operations.mjs: on a `pg` pool, or on `db.pool` in a new session. */
+/** One operation of operations.mjs: on a `pg` pool, or on one of Tidemark's in a new session. */
 import pg from 'pg'
 import { tidemark } from 'tidemark/postgres'
 import { OPERATIONS, POOL } from '../../operations.mjs'
@@ -15,5 +15,7 @@ if (mode === PLAIN) {
   serveOperation(() => run(pool))
 } else {
   const db = await tidemark({ primary, replicas, pool: POOL, secret: SECRET, waitForCatalog: true, ...AWAKE })
-  serveOperation(() => db.session().run(() => run(db.pool)), db)
+  // A baseline before 0.11.0 has only `db.pool`.
+  const { pool } = mode === 'replicaPoolRead' ? (db.replica ?? db) : db
+  serveOperation(() => db.session().run(() => run(pool)), db)
 }
