@@ -4,6 +4,7 @@ import * as http from 'node:http'
 import * as http2 from 'node:http2'
 import type { AddressInfo } from 'node:net'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { beforeHeaders } from '../../src/http/frameworks/before-headers.js'
 import { readYourWrites } from '../../src/http/node.js'
 import { TestDatabase } from './fixtures.js'
 
@@ -108,6 +109,17 @@ function applicationsPart({ status, message, headers }: Received) {
   const others = Object.entries(headers).filter(([name]) => name === 'location' || name.startsWith('x-'))
   return { status, message, cookies, ...Object.fromEntries(others), isStored: !headers['cache-control']?.includes('no-store') }
 }
+
+test('a response without a request takes headers, as the mocks of unit tests do', () => {
+  const res = Object.assign(new http.ServerResponse({ method: 'GET' } as never), {
+    req: undefined,
+  }) as unknown as http.ServerResponse
+  beforeHeaders(res, () => res.setHeader('X-Added', 'yes'))
+
+  res.writeHead(201, { Location: '/next' })
+
+  expect(res.getHeaders()).toEqual({ location: '/next', 'x-added': 'yes' })
+})
 
 describe.each([
   { version: 1, create: http.createServer, send: overHttp1 },

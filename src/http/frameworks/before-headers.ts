@@ -39,7 +39,8 @@ function asObject(headers: unknown, res: ServerResponse): unknown {
 
 /** Whether Node would send both `Set-Cookie` and `set-cookie` of one object. Otherwise the later one wins. */
 function sendsEverySpelling(res: ServerResponse): boolean {
-  return res.req.httpVersionMajor === 1 && res.getHeaderNames().length === 0
+  // A mock of a response may have no request.
+  return res.req?.httpVersionMajor === 1 && res.getHeaderNames().length === 0
 }
 
 /** Collects the values of each header under the first spelling of its name. */

@@ -9,7 +9,7 @@ const holds = new WeakMap<object, Set<Promise<void>>>()
 
 /** `until` must not reject. */
 export function holdResponse(res: ServerResponse, until: Promise<void>): void {
-  const socket = res.req.httpVersionMajor === 1 ? res.req.socket : undefined
+  const socket = res.req?.httpVersionMajor === 1 ? res.req.socket : undefined
   if (socket instanceof Socket) void hold(socket, until, corkSocket)
   else void hold(res, until, deferCalls)
 }
