@@ -34,6 +34,17 @@ export interface WatchOptions {
   readonly trustsCallbacks: boolean
 }
 
+/** Our replacement of a connection's method. */
+interface Patch {
+  readonly watched: Method
+  watch?: StatementWatch | undefined
+  /** The connection's method when the last watch stopped. */
+  wrapper?: Method
+}
+
+/** The patches that listeners have wrapped. It is a property, because an ORM gets a new proxy of the connection at each checkout. */
+const LEFT_PATCHES = Symbol('left patches')
+
 /** Watches may nest, and must not take each other's `error` listeners for the application's. */
 const ownListeners = new WeakSet<object>()
 
@@ -44,7 +55,6 @@ export class StatementWatch {
   readonly #running = new Map<Statement, Promise<void>>()
   readonly #restores: (() => void)[]
   #endedCount = 0
-  #isStopped = false
 
   constructor(connection: object, options: WatchOptions) {
     this.#connection = connection as EventEmitter
@@ -74,24 +84,36 @@ export class StatementWatch {
 
   /** Later statements are not watched. */
   stop(): void {
-    this.#isStopped = true
     for (const restore of this.#restores.toReversed()) restore()
     this.#connection.off('error', this.#onBroken)
   }
 
-  /** Returns a function that restores the method, unless a listener has patched it too. */
+  /**
+   * Returns a function that restores the method, unless a listener has wrapped it. The next watch then uses the same patch, below
+   * that wrapper. A new patch on top would hide the wrapper from its listener, which would add another one at each checkout.
+   */
   #patch(name: string): () => void {
     const connection = this.#connection
     const method: Method = Reflect.get(connection, name)
     const isInherited = !Object.hasOwn(connection, name)
 
     const send: Method = (...args) => method.apply(connection, args)
-    const watched: Method = (...args) => (this.#isStopped ? send(...args) : this.#follow(send, args))
-    Reflect.set(connection, name, watched)
+    const watched: Method = (...args) => (patch.watch === undefined ? send(...args) : patch.watch.#follow(send, args))
+    const left: Record<string, Patch> | undefined = Reflect.get(connection, LEFT_PATCHES)
+    const earlier = left?.[name]
+    const isInPlace = earlier !== undefined && !earlier.watch && (method === earlier.wrapper || method === earlier.watched)
+    const patch: Patch = isInPlace ? earlier : { watched }
+
+    patch.watch = this
+    // A listener may look for a mark on the method.
+    if (!isInPlace) Reflect.set(connection, name, Object.setPrototypeOf(watched, method))
 
     return () => {
-      if (Reflect.get(connection, name) !== watched) return
-      if (isInherited) Reflect.deleteProperty(connection, name)
+      patch.watch = undefined
+      patch.wrapper = Reflect.get(connection, name)
+      if (patch.wrapper !== watched)
+        Reflect.set(connection, LEFT_PATCHES, { ...Reflect.get(connection, LEFT_PATCHES), [name]: patch })
+      else if (isInherited) Reflect.deleteProperty(connection, name)
       else Reflect.set(connection, name, method)
     }
   }
