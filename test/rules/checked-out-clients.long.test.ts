@@ -1,7 +1,7 @@
 import type * as mysql from 'mysql2'
 import type pg from 'pg'
 import Cursor from 'pg-cursor'
-import { expect, onTestFinished, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { type Clock, systemClock } from '../../src/core/support/clock.js'
 import { SECRET } from '../support/database.js'
 import { freezableClock } from '../support/freezable-clock.js'
@@ -213,6 +213,22 @@ describeRule('a checked-out client', { except, schema }, servers => {
 
     expect(results.map(result => result.status === 'rejected' && result.reason.message)).toEqual(Array(15).fill(ENDED[engine]))
     expect(await servers.cluster.query('primary', `SELECT id FROM notes WHERE id = ${id}`)).toHaveLength(1)
+  })
+
+  test("that leaves state calls no listener of the closing pool, which would refuse the listener's queries", async () => {
+    const db = await open(servers)
+    const [client, other] = [await driver.checkOut(db.background.pool), await driver.checkOut(db.background.pool)]
+    await client.query(engine === 'mysql' ? 'SET @left = 1' : "SET application_name = 'left'")
+    const listener = vi.fn()
+    ;(db.pool as pg.Pool).on((engine === 'mysql' ? 'connection' : 'connect') as 'connect', listener)
+
+    const closed = db.close()
+    client.release()
+    for (let trip = 0; trip < 10; trip++) await other.query('SELECT 1')
+    other.release()
+    await closed
+
+    expect(listener).not.toHaveBeenCalled()
   })
 
   test('that gets its connection late during close() has time to commit', async () => {

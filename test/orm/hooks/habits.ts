@@ -3,13 +3,16 @@ import { AsyncResource } from 'node:async_hooks'
 import type { EventEmitter } from 'node:events'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import type { Connection } from '../../../src/orm/attach/orm-engine.js'
-import { expectOnReplica, type Servers } from '../servers.js'
+import { expectOnReplica, newId, type Servers } from '../servers.js'
 import type { Hook, HookTable } from './hook-table.js'
 
 type Listener = (connection: Connection) => unknown
+type Wrapper = ((...args: unknown[]) => unknown) & { isCounting?: boolean }
 
 /** Far more calls than the pools have connections. A listener that loops stops here. */
 const MAX_CALLS = 100
+/** Enough calls for a loop to return to each of its connections several times. */
+const LOOP_CALLS = 30
 const BAD_SETTING = 'SET no_such_setting = 1'
 
 /** The promise API of either driver. */
@@ -48,6 +51,8 @@ export function testHabits<Orm>(servers: Servers, table: HookTable<Orm>): void {
   describe.for(table.hooks.filter(hook => hook.habits).map(hook => [hook.name, hook] as const))('%s', ([name, hook]) => {
     const apps = appsWith(servers, table, hook)
     if (hook.after === 'sets up') testSetUp(servers, apps)
+    if (hook.after === 'sets up') testWorkOfListeners(servers, apps)
+    if (hook.after === 'sets tenant') testWrappers(servers, apps)
     testFailures(servers, apps, name.startsWith('client.pool') ? { ...CARELESS, ...CARELESS_IN_KNEX } : CARELESS)
   })
 }
@@ -58,10 +63,12 @@ function appsWith<Orm>(servers: Servers, table: HookTable<Orm>, hook: Hook<Orm>)
   async function open(isAttached: boolean) {
     const orm = await table.create()
     onTestFinished(async () => void (await table.close(orm)))
-    const db = isAttached ? await table.attach(orm, servers.options()) : undefined
+    const lines: string[] = []
+    const db = isAttached ? await table.attach(orm, servers.options({ logger: { warn: line => lines.push(line) } })) : undefined
 
     return {
       db,
+      lines,
       query: (text: string) => table.query(orm, text),
       listen: async (listener: Listener) => void (await hook.add?.(orm, listener as never)),
     }
@@ -146,6 +153,96 @@ function testSetUp(servers: Servers, apps: Apps): void {
     const found = await Promise.all(Array.from({ length: 10 }, () => app.query(sql.findState)))
     expect(found.flat()).toEqual([])
   })
+}
+
+/** The work that a listener starts through the pool is reset like any other, and the listener's own setup must survive that. */
+function testWorkOfListeners(servers: Servers, apps: Apps): void {
+  const { sql } = servers
+
+  /** Adds a listener whose first `maxCalls` calls also leave state through the pool. Resolves when its calls have paused. */
+  async function runListener(maxCalls: number, setUp: (connection: Connection) => Promise<unknown>) {
+    const app = await apps.attached()
+    const calls: Promise<unknown>[] = []
+    let isOver = false
+    onTestFinished(async () => {
+      isOver = true
+      await Promise.allSettled(calls)
+    })
+    await app.listen(connection => {
+      const startsWork = calls.length < maxCalls
+      // A replica refuses a write, and TypeORM's row of the table closes its first connections.
+      const sent = setUp(connection).catch(() => {})
+      calls.push(sent.then(() => startsWork && !isOver && app.query(sql.leaveState)))
+    })
+
+    await app.query(sql.leaveState)
+    for (let seen = -1; seen < calls.length; ) {
+      seen = calls.length
+      await Promise.all(calls)
+      for (let trip = 0; trip < 5; trip++) await servers.cluster.query('primary', 'SELECT 1')
+    }
+    return { app, calls }
+  }
+
+  const onAllConnections = async (app: Awaited<ReturnType<Apps['attached']>>, text: string) =>
+    (await Promise.all(Array.from({ length: 5 }, () => app.query(text)))).flat()
+
+  test('work that a listener starts leaves no state to others, and every connection keeps its setup', async () => {
+    const { app } = await runListener(MAX_CALLS, connection => send(connection, sql.setZone))
+
+    expect(await onAllConnections(app, sql.findState)).toEqual([])
+    expect(await onAllConnections(app, sql.noon)).toEqual(Array(5).fill({ node: 'primary', noon: '20' }))
+  })
+
+  test("a listener's write is never replayed, and the log names the loop once", async () => {
+    // A replay would not call the listener, which would then come to rest.
+    const insert = (connection: Connection) => send(connection, `INSERT INTO notes VALUES (${newId()})`)
+    const { app, calls } = await runListener(LOOP_CALLS, insert)
+
+    await expect.poll(() => calls.length).toBeGreaterThan(LOOP_CALLS)
+    expect(app.lines.filter(line => line.includes('runs in a loop'))).toHaveLength(1)
+  })
+
+  // On PostgreSQL, the client that a listener gets takes no statement after its release.
+  if (servers.engine !== 'mysql') return
+
+  test('a setting that a listener sends after a pause is not lost to a replay', async () => {
+    const setLate = async (connection: Connection) => {
+      for (let trip = 0; trip < 5; trip++) await servers.cluster.query('primary', 'SELECT 1')
+      await send(connection, sql.setZone)
+    }
+    const { app } = await runListener(10, setLate)
+
+    await expect.poll(() => app.query(sql.noon)).toEqual([{ node: 'primary', noon: '20' }])
+  })
+}
+
+function testWrappers({ sql }: Servers, apps: Apps): void {
+  test.for(['a mark', 'a set', 'a new wrapper'])(
+    'a listener that avoids wrapping twice by %s sees each query once',
+    async way => {
+      const app = await apps.attached()
+      const wrappers = new WeakSet<object>()
+      let counted = 0
+      await app.listen(connection => {
+        const own = connection as unknown as { query: Wrapper; original?: Wrapper }
+        if (way === 'a mark' ? own.query.isCounting : way === 'a set' && wrappers.has(own.query)) return
+
+        own.original ??= own.query
+        const query = way === 'a new wrapper' ? own.original : own.query
+        const wrapper = (...args: unknown[]) => {
+          if (JSON.stringify(args[0]).includes(sql.noon.slice(0, 20))) counted++
+          return query.apply(connection, args)
+        }
+        own.query = Object.assign(wrapper, { isCounting: true })
+        wrappers.add(wrapper)
+      })
+
+      for (let round = 0; round < 10; round++) await app.query(sql.noon)
+
+      expect(counted).toBe(10)
+    },
+  )
 }
 
 function testFailures({ sql }: Servers, apps: Apps, careless: Record<string, Listener>): void {

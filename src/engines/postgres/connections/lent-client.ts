@@ -67,6 +67,20 @@ export function renewClient(connection: Connection): void {
   lent.delete(connection)
 }
 
+/**
+ * Returns a function that adds the client object's present listeners to a later object of the connection. `undefined`: the object
+ * also has properties or methods of the application, which its next user may change.
+ */
+export function rememberListeners(connection: Connection): (() => void) | undefined {
+  const { client, isChanged } = entryOf(connection)
+  if (isChanged) return undefined
+
+  const listeners = client.eventNames().flatMap(event => client.rawListeners(event).map(listener => [event, listener] as const))
+  return () => {
+    for (const [event, listener] of listeners) lentClient(connection).on(event as 'end', listener as () => void)
+  }
+}
+
 function entryOf(connection: pg.ClientBase): LentClient {
   const entry = lent.get(connection) ?? new LentClient(connection)
   lent.set(connection, entry)
@@ -84,6 +98,7 @@ class LentClient {
   /** The driver's methods that the application has replaced for the whole connection: see {@link #set}. */
   readonly #replaced = new Set<Key>()
   readonly #ofDriver = new Map<Method, Method>()
+  readonly #initialKeyCount: number
   #methods: Methods | undefined
   #borrower: Borrower | undefined
   #isReleased = false
@@ -109,6 +124,12 @@ class LentClient {
         return this.client
       })
     }
+    this.#initialKeyCount = Reflect.ownKeys(this.#own).length
+  }
+
+  /** Before the first checkout: whether the application has added a property or replaced a method. */
+  get isChanged(): boolean {
+    return this.#replaced.size > 0 || Reflect.ownKeys(this.#own).length > this.#initialKeyCount
   }
 
   lend(methods: Methods, borrower: Borrower): Loan {
