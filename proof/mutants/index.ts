@@ -4,6 +4,7 @@ import { KEY_CLIENT_MUTANTS } from './key-clients.js'
 import type { SourceMutant } from './mutant.js'
 import { PLANNER_MUTANTS } from './planner.js'
 import { PROXY_MUTANTS } from './proxy.js'
+import { READERS_MUTANTS } from './readers.js'
 import { REQUEST_MUTANTS } from './requests.js'
 import { SESSION_CACHE_MUTANTS } from './session-cache.js'
 import { SWITCHOVER_MUTANTS } from './switchover.js'
@@ -17,6 +18,7 @@ export const MUTANTS: readonly SourceMutant[] = [
   ...KEY_CLIENT_MUTANTS,
   ...PLANNER_MUTANTS,
   ...PROXY_MUTANTS,
+  ...READERS_MUTANTS,
   ...REQUEST_MUTANTS,
   ...UNHEALTHY_REPLICA_MUTANTS,
   ...SESSION_CACHE_MUTANTS,

@@ -1,0 +1,39 @@
+/** The rules of the adapters' option `readers`. */
+import { mutantsOf, type SourceMutant } from './mutant.js'
+
+const rule = (name: string) => ['test/orm/readers/readers.long.test.ts', `readers, on PostgreSQL with ${name}`] as const
+const REFUSAL = rule('Knex a reader is refused by name if its reads would change when they move, and all keep their pools')
+const SEVERAL = rule('TypeORM each of several readers supplies a replica, its pool size and its hooks')
+
+export const READERS_MUTANTS: readonly SourceMutant[] = [
+  ...mutantsOf('src/orm/attach/attachment.ts', [
+    [
+      'reader-writes',
+      'if (this.isReader) return this.#engine.checkOut(db.replica.pool)',
+      'if (this.isReader) return this.#engine.checkOut(db.eventual.pool)',
+      REFUSAL,
+    ],
+  ]),
+  ...mutantsOf('src/orm/attach/readers.ts', [
+    ['reader-with-other-database', 'if (refusal !== undefined) throw refusal', '', REFUSAL],
+    ['reader-gets-first-hooks', 'return named ?? this.#readers[0]!', 'return this.#readers[0]!', SEVERAL],
+    ['primary-gets-readers-hooks', "if (sideOfNode(node) === 'primary') return this.#writer", '', SEVERAL],
+  ]),
+  ...mutantsOf('src/orm/attach/open-attachments.ts', [
+    ['reader-with-other-hook', 'await lifecycle.compareConnections()', '', REFUSAL],
+  ]),
+  ...mutantsOf('src/orm/attach/lifecycle.ts', [
+    [
+      'first-instance-closes-database',
+      'if (!this.#isOpenBeside(member)) await this.db.close()',
+      'await this.db.close()',
+      rule('Knex when the writer closes first, the other goes on, and closes the database'),
+    ],
+    [
+      'reconnect-ends-other-instance',
+      'isChanged && (this.#isClosed || !this.#isOpenBeside(member))',
+      'isChanged',
+      rule("TypeORM an instance reconnects without ending the other's transaction"),
+    ],
+  ]),
+]

@@ -1,0 +1,303 @@
+/** The option `readers`, while both replicas are paused. `test/rules/two-pools` has the routing of its two pools. */
+import { beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import type { AttachOptions } from '../../../src/orm/attach/options.js'
+import { describeRule, newId, REPLICA } from '../../rules/table/index.js'
+import { NEVER_STUCK, SECRET } from '../../support/database.js'
+import { PATIENCE_MS } from '../../support/patience.js'
+import { afterChecks } from '../../support/replicas.js'
+import { inSession } from '../servers.js'
+import { type Connection, type Instance, type InstanceConfig, type OpenInstance, ORMS, withKnex2 } from './instances.js'
+
+const SECOND = 'replica-2'
+const SET_ZONE = { postgres: "SET TIME ZONE 'Asia/Shanghai'", mysql: "SET time_zone = '+08:00'" }
+
+const except = { PgBouncer: 'test/rules/two-pools runs readers behind it' }
+const schema = () => ['CREATE DATABASE other']
+
+const sending = (sql: string) => (connection: Connection) => new Promise<void>(done => connection.query(sql, () => done()))
+
+describeRule('readers', { replicas: 2, except, schema }, servers => {
+  const { engine } = servers
+  const where = `SELECT port FROM ${servers.here}`
+  const nodeOf = async (on: Pick<Instance, 'query'>) => servers.nodeAt((await on.query(where))[0].port)
+  const expectOn = (node: string, instance: Instance) => expect.poll(() => nodeOf(instance)).toBe(node)
+  const options = (readers: readonly Instance[], more?: object): AttachOptions => ({
+    ...NEVER_STUCK,
+    secret: SECRET,
+    pollTimeoutMs: PATIENCE_MS,
+    logger: { warn() {} },
+    readers: readers.map(({ orm }) => orm),
+    ...more,
+  })
+
+  beforeAll(async () => {
+    for (const replica of servers.cluster.replicas) await servers.cluster.pause(replica)
+  })
+
+  function loginAt(node: string): InstanceConfig['login'] {
+    const { hostname, port, username, password, pathname } = new URL(servers.url(node))
+    return { host: hostname, port: +port, user: username, password: decodeURIComponent(password), database: pathname.slice(1) }
+  }
+
+  const opener =
+    (open: OpenInstance) =>
+    async (node: string, config: Partial<InstanceConfig> = {}) => {
+      const instance = await open({ engine, login: loginAt(node), ...config })
+      onTestFinished(async () => void (await instance.close()))
+      return instance
+    }
+
+  /** A hook that notes the servers of its connections. */
+  function recorder() {
+    const nodes = new Set<string | undefined>()
+    return { nodes, onConnection: async ({ config, port }: Connection) => nodes.add(servers.nodeAt(config?.port ?? port)) }
+  }
+
+  /** Only a reader that Tidemark has taken over gets its refusal of a write. */
+  async function expectOwnPools(writer: Instance, reader: Instance) {
+    await writer.save(newId())
+    expect([await nodeOf(writer), await nodeOf(reader)]).toEqual(['primary', REPLICA])
+    expect(await reader.query('DELETE FROM notes WHERE id = 0').then(() => '', String)).not.toContain('db.replica.pool')
+  }
+
+  describe.each(Object.entries({ ...ORMS, 'Knex 2': withKnex2 }))('with %s', (name, open) => {
+    const create = opener(open)
+
+    test('models, streams and transactions work, and only the reads of an author move', async () => {
+      const [writer, reader] = [await create('primary'), await create(REPLICA)]
+      const db = await writer.attach(options([reader]))
+      await expectOn(REPLICA, reader)
+
+      const id = newId()
+      const author = db.session()
+      await author.run(() => writer.save(id))
+
+      async function readInEachWay() {
+        const [streamed] = await (reader.stream ?? reader.query)(where)
+        const transaction = await reader.begin({ readOnly: true })
+        const inTransaction = await nodeOf(transaction).finally(transaction.commit)
+        return [await reader.has(id), servers.nodeAt(streamed.port), inTransaction]
+      }
+
+      // Knex 2.4 has no readOnly, without which a transaction of MySQL uses the primary.
+      const ofTransactions = name === 'Knex 2' && engine === 'mysql' ? 'primary' : REPLICA
+      expect((await afterChecks(() => inSession(db, readInEachWay))).result).toEqual([false, REPLICA, ofTransactions])
+      expect(await author.run(readInEachWay)).toEqual([true, 'primary', 'primary'])
+      await expect(author.run(() => reader.save(newId()))).rejects.toThrow('db.replica.pool refuses this statement')
+    })
+
+    test.for(['writer', 'reader'])('when the %s closes first, the other goes on, and closes the database', async first => {
+      const [writer, reader] = [await create('primary'), await create(REPLICA)]
+      const db = await writer.attach(options([reader]))
+      const [closed, other, node] = first === 'writer' ? [writer, reader, REPLICA] : [reader, writer, 'primary']
+
+      await closed.close()
+      expect(db.partsForAdapter().isClosed).toBe(false)
+      await expect(closed.query(where)).rejects.toThrow()
+      await expectOn(node, other)
+
+      await other.close()
+      expect(db.partsForAdapter().isClosed).toBe(true)
+    })
+  })
+
+  describe.each(Object.entries(ORMS))('with %s', (name, open) => {
+    const create = opener(open)
+
+    test('each of several readers supplies a replica, its pool size and its hooks', async () => {
+      const hooks = [recorder(), recorder(), recorder()]
+      const writer = await create('primary', { max: 4, ...hooks[0] })
+      const readers = [await create(REPLICA, { max: 2, ...hooks[1] }), await create(SECOND, { max: 3, ...hooks[2] })]
+      for (const { nodes } of hooks) nodes.clear()
+
+      const db = await writer.attach(options([...readers, readers[0]]))
+      for (const reader of readers) await expect.poll(() => nodeOf(reader)).toMatch(/^replica/)
+      expect(await inSession(db, () => writer.save(newId()).then(() => nodeOf(readers[1])))).toBe('primary')
+
+      expect(hooks.map(({ nodes }) => [...nodes])).toEqual([['primary'], [REPLICA], [SECOND]])
+      // The primary has a spare connection for reads that move.
+      expect(db.partsForAdapter().core.nodes.map(({ node }) => node.connectionsFor?.())).toEqual([5, 2, 3])
+    })
+
+    test("a reader does not inherit the writer's pool size or its driver's options", async () => {
+      const ofDriver = engine === 'postgres' ? { statement_timeout: 54_321 } : { maxPreparedStatements: 54_321 }
+      const [writer, reader] = [await create('primary', { max: 2, ofDriver }), await create(REPLICA)]
+      const { nodes } = (await writer.attach(options([reader]))).partsForAdapter().core
+
+      const [option] = Object.keys(ofDriver)
+      const configOf = ({ spec }: { spec: object }) => Reflect.get(spec, 'clientConfig') ?? Reflect.get(spec, 'options')
+      expect(nodes.map(node => configOf(node)[option])).toEqual([54_321, undefined])
+      expect(nodes.map(({ node }) => node.connectionsFor?.())).toEqual([3, name === 'Sequelize' ? 5 : 10])
+    })
+
+    test("an instance reconnects without ending the other's transaction", async () => {
+      const [writer, reader] = [await create('primary'), await create(REPLICA)]
+      const db = await writer.attach(options([reader]))
+      const { core } = db.partsForAdapter()
+
+      for (const [closing, other] of [
+        [reader, writer],
+        [writer, reader],
+      ]) {
+        const transaction = await other.begin({ readOnly: true })
+        await closing.close()
+        await closing.reopen()
+        await expectOn(closing === writer ? 'primary' : REPLICA, closing)
+        await nodeOf(transaction).finally(transaction.commit)
+      }
+      expect(db.partsForAdapter().core).toBe(core)
+    })
+
+    test('all instances reconnect, also to another database, and the startup can be repeated', async () => {
+      const logins = [loginAt('primary'), loginAt(REPLICA)]
+      const [writer, reader] = [await create('primary', { login: logins[0] }), await create(REPLICA, { login: logins[1] })]
+      const db = await writer.attach(options([reader]))
+      const author = db.session()
+      await author.run(() => writer.save(newId()))
+
+      await Promise.all([writer.close(), reader.close()])
+      await Promise.all([reader.reopen(), writer.reopen()])
+      await expect(writer.attach(options([]))).rejects.toThrow('readers must list the same instances')
+      expect(await writer.attach(options([reader]))).toBe(db)
+      await expectOn(REPLICA, reader)
+      expect(await db.session(author.token()).run(() => nodeOf(reader))).toBe('primary')
+
+      await Promise.all([writer.close(), reader.close()])
+      for (const [index, instance] of [writer, reader].entries()) {
+        logins[index].database = 'other'
+        await instance.reopen()
+        const current = engine === 'mysql' ? 'database()' : 'current_database()'
+        expect(await instance.query(`SELECT ${current} AS name`)).toEqual([{ name: 'other' }])
+      }
+      expect(db.status()).toHaveLength(2)
+    })
+
+    test.for(['an empty list', 'the writer', "the primary's address"])('%s means that there is no replica', async spelling => {
+      const writer = await create('primary', { max: 2 })
+      const reader = spelling === "the primary's address" ? await create('primary') : writer
+      const db = await writer.attach(options(spelling === 'an empty list' ? [] : [reader], { replicas: [{ balanced: true }] }))
+
+      const id = newId()
+      await writer.save(id)
+      expect(await reader.has(id)).toBe(true)
+      expect(db.status()).toHaveLength(1)
+      if (reader === writer) return
+
+      // As with two pools, transactions that fill the writer's pool can read beside themselves.
+      const transactions = [await writer.begin(), await writer.begin()]
+      expect(await nodeOf(reader).finally(() => Promise.all(transactions.map(({ commit }) => commit())))).toBe('primary')
+    })
+
+    test('a reader is refused by name if its reads would change when they move, and all keep their pools', async () => {
+      const [writer, reader] = [await create('primary'), await create(REPLICA)]
+      const zone = engine === 'postgres' ? { options: '-c TimeZone=Asia/Tokyo' } : { timezone: '+09:00' }
+      const configured = { ofOrm: { timezone: '+09:00' } }
+
+      const misfits: [string, Partial<InstanceConfig>][] = [
+        ['database', { login: { ...loginAt(REPLICA), database: 'other' } }],
+        ['time zone', name === 'Sequelize' ? configured : { ofDriver: zone }],
+        ['time zone', { onConnection: sending(SET_ZONE[engine]) }],
+        engine === 'postgres'
+          ? ['role', { onConnection: sending('SET ROLE pg_read_all_data') }]
+          : ['option dateStrings', { ofDriver: { dateStrings: true } }],
+        engine === 'postgres'
+          ? ['search path', { onConnection: sending('SET search_path = app, public') }]
+          : ['database', { onConnection: sending('USE other') }],
+      ]
+      for (const [setting, config] of misfits) {
+        const misfit = await create(SECOND, config)
+        await expect(writer.attach(options([reader, misfit]))).rejects.toThrow(`readers[1] has another ${setting} than`)
+        expect(await misfit.query('SELECT 1 AS one')).toHaveLength(1)
+      }
+
+      await expectOwnPools(writer, reader)
+      await writer.attach(options([reader]))
+      await expect(reader.save(newId())).rejects.toThrow('db.replica.pool refuses this statement')
+    })
+
+    test('bad input is refused, and all keep their pools', async () => {
+      const [writer, reader] = [await create('primary'), await create(REPLICA)]
+      const ofOtherOrm = await opener(name === 'Knex' ? ORMS.Sequelize : ORMS.Knex)(REPLICA)
+      const refusalOf = (more: object) => writer.attach(options([reader], more)).catch(error => `${error.name}: ${error.message}`)
+
+      const cases: [object, RegExp][] = [
+        [{ readers: reader.orm }, /readers must be an array/],
+        [{ readers: null }, /readers must be an array/],
+        [{ readers: [undefined] }, /readers\[0\] is not set/],
+        [{ readers: [reader.orm, servers.url(SECOND)] }, /readers\[1\]: .* as each of its readers$/],
+        [{ readers: [ofOtherOrm.orm] }, /readers\[0\]: .* as each of its readers$/],
+        [{ keepRouting: false }, /keepRouting cannot be false/],
+        [{ readers: [], replicas: [servers.url(REPLICA)] }, /would never use the replicas/],
+      ]
+      for (const [more, message] of cases)
+        expect(await refusalOf(more)).toMatch(RegExp(`^ConfigurationError: .*${message.source}`))
+      await expectOwnPools(writer, reader)
+
+      await writer.attach(options([reader]))
+      const second = await create('primary')
+      await expect(second.attach(options([reader]))).rejects.toThrow('attach() was already called for readers[0]')
+      await expect(reader.attach(options([]))).rejects.toThrow('attach() was already called for this instance')
+    })
+  })
+
+  describe('with any ORM', () => {
+    const [knex, sequelize] = [opener(ORMS.Knex), opener(ORMS.Sequelize)]
+
+    test('another user, engine or search path, or replication, is refused without a connection', async () => {
+      const writer = await knex('primary')
+      const refusalOf = async (config: Partial<InstanceConfig>) =>
+        writer.attach(options([await knex(REPLICA, config)])).catch(error => error.message)
+
+      expect(await refusalOf({ login: { ...loginAt(REPLICA), user: 'reader' } })).toContain(
+        'another user than the writer: "reader"',
+      )
+      expect(await refusalOf({ engine: engine === 'mysql' ? 'postgres' : 'mysql' })).toContain(`the writer is for ${engine}`)
+      if (engine === 'postgres') {
+        const unreachable = { login: { ...loginAt(REPLICA), host: '/no/such/folder' } }
+        expect(await refusalOf({ ...unreachable, ofOrm: { searchPath: ['app'] } })).toContain('another search path')
+        expect(await refusalOf({ ...unreachable, ofDriver: { options: '-c search_path=app' } })).toContain('another search path')
+      }
+
+      const replicated = await sequelize('primary', { ofOrm: { replication: { write: {}, read: [loginAt(REPLICA)] } } })
+      await expect(replicated.attach(options([await sequelize(SECOND)]))).rejects.toThrow('the writer has the option replication')
+    })
+
+    test('instances with the same settings are accepted, and an entry of replicas completes a reader', async () => {
+      const config = { onConnection: sending(SET_ZONE[engine]), ofOrm: { searchPath: ['public', 'app'] } }
+      const [writer, reader] = [await knex('primary', config), await knex(REPLICA, config)]
+      const db = await writer.attach(options([reader], { replicas: [{ balanced: true }] }))
+
+      await expectOn(REPLICA, reader)
+      expect(db.partsForAdapter().core.nodes.map(({ node }) => node.balanced)).toEqual([false, true])
+    })
+
+    test("Sequelize's writer may still write in a readOnly transaction", async () => {
+      const writer = await sequelize('primary')
+      await writer.attach(options([await sequelize(REPLICA)]))
+
+      const id = newId()
+      const transaction = await writer.begin({ readOnly: true })
+      await transaction.query(`INSERT INTO notes VALUES (${id})`).finally(transaction.commit)
+      expect(await writer.has(id)).toBe(true)
+    })
+
+    // This ends the cluster's primary, so it comes last.
+    test("a reader that is down does not stop the start, and a promoted one gets the writer's hooks", async () => {
+      const { cluster } = servers
+      await cluster.kill(SECOND)
+      await cluster.resume(REPLICA)
+      await cluster.caughtUp(REPLICA)
+
+      const readOnly = engine === 'postgres' ? 'SET default_transaction_read_only = on' : 'SET SESSION TRANSACTION READ ONLY'
+      const hook = recorder()
+      const [writer, reader] = [await knex('primary', hook), await knex(REPLICA, { onConnection: sending(readOnly) })]
+      await writer.attach(options([reader, await knex(SECOND)]))
+      await expectOn(REPLICA, reader)
+
+      await cluster.kill('primary')
+      await cluster.promote(REPLICA)
+      await expect.poll(() => writer.save(newId()).then(() => 'saved', String)).toBe('saved')
+      expect([...hook.nodes]).toEqual(['primary', REPLICA])
+    })
+  })
+})
