@@ -7,6 +7,7 @@ import { PROXY_MUTANTS } from './proxy.js'
 import { READERS_MUTANTS } from './readers.js'
 import { REQUEST_MUTANTS } from './requests.js'
 import { SESSION_CACHE_MUTANTS } from './session-cache.js'
+import { SET_UP_MUTANTS } from './set-ups.js'
 import { SWITCHOVER_MUTANTS } from './switchover.js'
 import { TWO_POOLS_MUTANTS } from './two-pools.js'
 import { UNHEALTHY_REPLICA_MUTANTS } from './unhealthy-replicas.js'
@@ -22,6 +23,7 @@ export const MUTANTS: readonly SourceMutant[] = [
   ...REQUEST_MUTANTS,
   ...UNHEALTHY_REPLICA_MUTANTS,
   ...SESSION_CACHE_MUTANTS,
+  ...SET_UP_MUTANTS,
   ...SWITCHOVER_MUTANTS,
   ...TWO_POOLS_MUTANTS,
   ...WITH_OPTIONS_MUTANTS,

@@ -72,6 +72,32 @@ describe('what a library knows of a client stays true', () => {
     expect(heard).toEqual([0, 1, 2])
   })
 
+  test("after a listener's own work, a client has the listener's handlers but no mark of that work", async () => {
+    const { pool } = await open({ pool: { max: 1 } })
+    const heard = vi.fn()
+    const setTenant = (client: pg.PoolClient) => Object.assign(client, { tenant: 'bob' }).query("set app.tenant = 'bob'")
+    const works: Promise<unknown>[] = []
+    await pool.query('select 1')
+    pool.on('connect', client => {
+      client.on('notice', heard)
+      works.push(withClient(pool, setTenant))
+    })
+
+    await withClient(pool, setTenant)
+    // Each read queues behind the reset, and behind the work that the listener has started there.
+    for (let seen = -1; seen < works.length; await pool.query('/* tidemark: primary */ select 1')) {
+      seen = works.length
+      await Promise.all(works)
+    }
+
+    await withClient(pool, async client => {
+      expect('tenant' in client).toBe(false)
+      await client.query("do $$ begin raise notice 'once'; end $$")
+      pool.removeAllListeners('connect')
+    })
+    expect(heard).toHaveBeenCalledOnce()
+  })
+
   test('a replaced query() lasts as long as the mark that records it', async () => {
     const { pool } = await open({ pool: { max: 1 } })
     const seen: string[] = []

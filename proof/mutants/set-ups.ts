@@ -1,0 +1,29 @@
+/** When a listener's statements may be replayed after a reset. */
+import { mutantsOf, type SourceMutant } from './mutant.js'
+
+const unit = (name: string) => ['src/engines/sql/repeated-set-up.test.ts', name] as const
+
+export const SET_UP_MUTANTS: readonly SourceMutant[] = [
+  ...mutantsOf('src/engines/sql/repeated-set-up.ts', [
+    [
+      'replay-repeats-write',
+      'writesNothing(statements, text)))',
+      'true))',
+      unit('a write is not replayed, and the loop is logged'),
+    ],
+    [
+      'replay-never-expires',
+      ' && systemClock.now() - last.at < MAX_RECORDING_AGE_MS',
+      '',
+      unit("a later job of the listener does not restore an earlier user's value"),
+    ],
+  ]),
+  ...mutantsOf('src/engines/sql/set-up-recorder.ts', [
+    [
+      'replay-loses-late-statement',
+      'else if (isListener()) this.#sent = undefined',
+      '',
+      unit('a listener that has sent a statement late is called again'),
+    ],
+  ]),
+]
