@@ -28,6 +28,7 @@ export const PAGES = {
 export const HANDWRITTEN = {
   'routing.md': 'Routing rules',
   'limits.md': 'Rare limits',
+  'two-pools.md': 'Two pools in detail',
   'environments.md': 'Providers, poolers and tools',
   'formats.md': 'Formats',
   'cli.md': 'The `tidemark` command',

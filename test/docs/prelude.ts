@@ -46,11 +46,17 @@ declare global {
   const token: string | undefined
   const userId: string
   function userOfHandshake(request: IncomingMessage): string | undefined
+  /** The names of the first program in two-pools.md, and a JWT library's check. */
+  const writePool: import('pg').Pool
+  function userOfKey(authorization?: string): Promise<string | undefined>
+  function verifyJwt(authorization?: string): Promise<{ sub: string }>
   /** Outlines of packages that the project's root does not install. */
   const PrismaClient: new (options: { adapter: object }) => { $extends(extension: { name: string }): object }
   const PrismaPg: new (pool: import('pg').Pool) => object
   const PrismaMariaDb: new (pool: object) => object
-  const WebSocketServer: new (options: { server: Server }) => { handleUpgrade(): void }
+  const WebSocketServer: new (options: { server: Server } | { noServer: true }) => import('node:events').EventEmitter & {
+    handleUpgrade(request: IncomingMessage, socket: object, head: object, connected: (connection: object) => void): void
+  }
   const axios: { post(url: string, data: object, config: { headers: Record<string, string> }): Promise<{ headers: object }> }
   /** Of browsers. */
   const localStorage: TokenStorage

@@ -1,6 +1,4 @@
-/** The examples of docs/two-pools.md. Prisma's runs in `test/examples/stacks`. */
-import { once } from 'node:events'
-import type { AddressInfo } from 'node:net'
+/** The fragments of docs/two-pools.md. `setups.long.test.ts` runs its programs, and `test/examples/stacks` Prisma and the sockets. */
 import * as mysqlCore from 'drizzle-orm/mysql-core'
 import { drizzle as drizzleOnMysql } from 'drizzle-orm/mysql2'
 import { drizzle as drizzleOnPostgres } from 'drizzle-orm/node-postgres'
@@ -15,8 +13,11 @@ import { attach as attachTypeorm } from '../../../src/orm/typeorm/index.js'
 import { Browser } from '../../examples/browser.js'
 import { describeEachEngine, newId, REPLICA, type Servers, WHERE } from '../../orm/servers.js'
 import { DRIVERS } from '../../rules/table/drivers.js'
+import { SECRET } from '../../support/database.js'
+import { PATIENCE_MS } from '../../support/patience.js'
 import { afterChecks } from '../../support/replicas.js'
-import { PATIENT, runGuide } from './guide.js'
+import { listen, PATIENT, runGuide } from './guide.js'
+import { testMoves } from './moves.js'
 import { testProtection } from './protection.js'
 import { testReports } from './reports.js'
 
@@ -29,7 +30,7 @@ interface Shop {
 }
 
 const swapPools = (servers: Servers) =>
-  runGuide<{ db: Tidemark; writePool: unknown; readPool: unknown }>(servers, 'const writePool', {
+  runGuide<{ db: Tidemark; writePool: unknown; readPool: unknown }>(servers, 'one pool for all replicas', {
     result: '{ db, writePool, readPool }',
   })
 
@@ -45,7 +46,7 @@ async function withPools(servers: Servers): Promise<Shop> {
 }
 
 async function withDrizzle(servers: Servers): Promise<Shop> {
-  const { db } = await swapPools(servers)
+  const { db, writePool, readPool } = await swapPools(servers)
   const onMysql = { ...mysqlCore, pgTable: mysqlCore.mysqlTable, integer: mysqlCore.int, drizzle: drizzleOnMysql }
   const onPostgres = { ...pgCore, drizzle: drizzleOnPostgres }
   const { drizzle, withReplicas, pgTable, integer, text } = (
@@ -53,7 +54,7 @@ async function withDrizzle(servers: Servers): Promise<Shop> {
   ) as typeof onPostgres
 
   type Orm = pgCore.PgWithReplicas<ReturnType<typeof drizzle>>
-  const orm = await runGuide<Orm>(servers, 'withReplicas(', { names: { db, drizzle, withReplicas } })
+  const orm = await runGuide<Orm>(servers, 'withReplicas(', { names: { writePool, readPool, drizzle, withReplicas } })
   const here = pgTable('here', { node: text() })
   return {
     db,
@@ -63,10 +64,7 @@ async function withDrizzle(servers: Servers): Promise<Shop> {
   }
 }
 
-function attachAsInGuide(servers: Servers, orm: object, attach: (orm: never, options: object) => unknown): Promise<Tidemark> {
-  const patiently = (given: never, options: object) => attach(given, { ...PATIENT, ...options })
-  return runGuide(servers, 'keepRouting', { names: { orm, attach: patiently }, result: 'db' })
-}
+const KEEP_ROUTING = { ...PATIENT, secret: SECRET, keepRouting: true }
 
 const loginOf = (servers: Servers, node?: string) => ({ ...servers.login(node), username: servers.login().user })
 
@@ -77,7 +75,7 @@ async function withSequelize(servers: Servers): Promise<Shop> {
 
   const here = orm.define('here', { node: { type: DataTypes.STRING, primaryKey: true } }, { tableName: 'here' })
   return {
-    db: await attachAsInGuide(servers, orm, attachSequelize),
+    db: await attachSequelize<Tidemark>(orm, KEEP_ROUTING),
     read: () => here.findAll({ raw: true }),
     readOnPrimary: () => here.findAll({ raw: true, useMaster: true }),
     write: () => orm.define('note', {}).create({ id: newId() }),
@@ -90,7 +88,7 @@ async function withTypeorm(servers: Servers): Promise<Shop> {
   onTestFinished(() => orm.destroy())
 
   return {
-    db: await attachAsInGuide(servers, orm, attachTypeorm),
+    db: await attachTypeorm<Tidemark>(orm, KEEP_ROUTING),
     read: () => orm.createQueryBuilder().select('node').from('here', 'here').getRawMany(),
     readOnPrimary: () => orm.query(WHERE),
     write: () => orm.createQueryBuilder().insert().into('notes', ['id']).values({ id: newId() }).execute(),
@@ -100,18 +98,16 @@ async function withTypeorm(servers: Servers): Promise<Shop> {
 /** Serves the shop, and resolves to a function that asks it which server has answered a read. */
 async function serve(servers: Servers, shop: Shop, env: object) {
   const app = express()
-  await runGuide(servers, 'app.use(', { names: { app, db: shop.db, process: { env } }, result: 'undefined' })
+  await runGuide(servers, 'READ_YOUR_WRITES', { names: { app, db: shop.db, process: { env } }, result: 'undefined' })
   app.all('/read', async (_, res) => res.json(await shop.read()))
   app.all('/primary', async (_, res) => res.json(await shop.readOnPrimary()))
   app.all('/write', async (_, res) => res.json(await shop.write().then(shop.read)))
 
-  const server = Object.assign(app.listen(0, '127.0.0.1'), { keepAliveTimeout: 0 })
-  onTestFinished(() => void server.close().closeAllConnections())
-  await once(server, 'listening')
+  const url = await listen(app)
   await expect.poll(shop.read).toEqual([{ node: 'replica' }])
 
   return async (browser: Browser, method: string, path: string): Promise<string> => {
-    const response = await browser.fetch(`http://127.0.0.1:${(server.address() as AddressInfo).port}${path}`, { method })
+    const response = await browser.fetch(url + path, { method })
     const [{ node }] = (await response.json()) as [{ node: string }]
     return node
   }
@@ -143,9 +139,12 @@ const AS_BEFORE = {
 }
 const SHOPS = { 'two pools': withPools, Drizzle: withDrizzle, Sequelize: withSequelize, TypeORM: withTypeorm }
 
-const FUNCTION = {
-  postgres: 'CREATE FUNCTION report() RETURNS text LANGUAGE plpgsql AS $$ BEGIN RETURN (SELECT node FROM here); END $$',
-  mysql: 'CREATE FUNCTION report() RETURNS text READS SQL DATA RETURN (SELECT node FROM here)',
+const FUNCTIONS = {
+  postgres: [
+    'CREATE FUNCTION report() RETURNS text LANGUAGE plpgsql AS $$ BEGIN RETURN (SELECT node FROM here); END $$',
+    'CREATE FUNCTION stable_report() RETURNS text STABLE LANGUAGE sql AS $$ SELECT node FROM here $$',
+  ],
+  mysql: ['CREATE FUNCTION report() RETURNS text READS SQL DATA RETURN (SELECT node FROM here)'],
 }
 
 describeEachEngine(
@@ -174,9 +173,47 @@ describeEachEngine(
       expect(moved).not.toHaveProperty('primary-pool')
     })
 
+    test('a module without await gets pools of two sizes, and reads through a balanced address', async () => {
+      const env = {
+        PRIMARY_URL: servers.cluster.url('primary'),
+        READER_URL: servers.cluster.url(REPLICA),
+        TIDEMARK_SECRET: SECRET,
+      }
+      const onMysql = { connectionString: 'uri', 'max:': 'connectionLimit:', 'query_timeout: 10_000': '' }
+      const changes = { ...(servers.engine === 'mysql' && onMysql), '15_000': `${PATIENCE_MS}`, '10_000': `${PATIENCE_MS}` }
+      const db = await runGuide<Tidemark>(servers, 'Tidemark.open(', { names: { process: { env } }, changes, result: 'db' })
+      const { query, checkOut } = DRIVERS[servers.engine]
+
+      expect(await query(db.primary.pool, WHERE)).toEqual([{ node: 'primary' }])
+      await expect.poll(() => query(db.replica.pool, WHERE)).toEqual([{ node: 'replica' }])
+
+      // One transaction more than the primary's pool could hold.
+      const clients = await Promise.all(Array.from({ length: 12 }, () => checkOut(db.replica.pool)))
+      for (const client of clients) await client.query('START TRANSACTION READ ONLY')
+      const rows = await Promise.all(clients.map(client => client.query(WHERE)))
+      for (const client of clients) await client.query('COMMIT').finally(client.release)
+      expect(rows.flat()).toEqual(clients.map(() => ({ node: 'replica' })))
+    })
+
+    test('a webhook misses other writes through the read pool, unless its route has latest', async () => {
+      const shop = await withPools(servers)
+      const app = express()
+      await runGuide(servers, 'READ_YOUR_WRITES', { names: { app, db: shop.db, process: { env: {} } }, result: 'undefined' })
+      await runGuide(servers, "'/webhooks'", { names: { app, db: shop.db }, result: 'undefined' })
+      app.use(async (_, res) => res.json(await shop.read()))
+
+      const url = await listen(app)
+      const post = async (path: string) => (await fetch(url + path, { method: 'POST' })).json()
+
+      await expect.poll(() => post('/elsewhere')).toEqual([{ node: 'replica' }])
+      expect(await post('/webhooks/paid')).toEqual([{ node: 'primary' }])
+    })
+
+    describe('statements that move', () => testMoves(servers))
+
     // In this order, because they resume, stop and promote the replica.
     describe('protect the primary', () => testProtection(servers))
     describe('a replica for reports', () => testReports(servers))
   },
-  engine => [FUNCTION[engine], 'CREATE TABLE photos (id int PRIMARY KEY)'],
+  engine => [...FUNCTIONS[engine], 'CREATE TABLE photos (id int PRIMARY KEY)'],
 )

@@ -1,11 +1,23 @@
 /** Runs the code of docs/two-pools.md as it stands there, against the sources. */
+import * as crypto from 'node:crypto'
+import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
+import type { Server } from 'node:http'
+import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
+import express, { type Express } from 'express'
+import knex from 'knex'
+import * as redis from 'redis'
+import * as typeorm from 'typeorm'
 import { onTestFinished } from 'vitest'
-import { tidemark as onMysql } from '../../../src/engines/mysql/index.js'
-import { tidemark as onPostgres, type Tidemark } from '../../../src/engines/postgres/index.js'
-import * as express from '../../../src/http/express.js'
+import * as onMysql from '../../../src/engines/mysql/index.js'
+import * as onPostgres from '../../../src/engines/postgres/index.js'
+import * as middleware from '../../../src/http/express.js'
+import * as websocket from '../../../src/http/websocket.js'
 import * as core from '../../../src/index.js'
+import { attach as attachKnex } from '../../../src/orm/knex/index.js'
+import { attach as attachTypeorm } from '../../../src/orm/typeorm/index.js'
+import { redisTokenStore } from '../../../src/stores/redis/index.js'
 import { REPLICA, type Servers } from '../../orm/servers.js'
 import { NEVER_STUCK, SECRET } from '../../support/database.js'
 import { PATIENCE_MS } from '../../support/patience.js'
@@ -16,7 +28,13 @@ const GUIDE = join(PROJECT, 'docs/two-pools.md')
 const AsyncFunction = (async () => {}).constructor as FunctionConstructor
 
 /** The only options that the tests add. They are for a busy machine, and for a replica that stays paused. */
-export const PATIENT = { ...NEVER_STUCK, pollTimeoutMs: PATIENCE_MS, connectTimeoutMs: PATIENCE_MS, logger: { warn() {} } }
+export const PATIENT = {
+  ...NEVER_STUCK,
+  pollTimeoutMs: PATIENCE_MS,
+  connectTimeoutMs: PATIENCE_MS,
+  storeTimeoutMs: PATIENCE_MS,
+  logger: { warn() {} },
+}
 
 interface Run {
   /** The variables that the code expects, besides the addresses and the secret. */
@@ -28,7 +46,7 @@ interface Run {
 }
 
 /** The block, or else the code span, that contains `part`. */
-function codeWith(part: string): string {
+export function codeWith(part: string): string {
   const blocks = readDocument(GUIDE).blocks.map(({ code }) => code)
   const spans = readFileSync(GUIDE, 'utf8').match(/(?<=\| `)[^`]+/g) ?? []
   const code = [...blocks, ...spans].find(each => each.includes(part))
@@ -39,23 +57,79 @@ function codeWith(part: string): string {
 /** Runs the guide's code that contains `part`. */
 export function runGuide<T>(servers: Servers, part: string, { names, changes = {}, result }: Run): Promise<T> {
   const { cluster, engine } = servers
-  const modules = { tidemark: core, 'tidemark/express': express, 'tidemark/postgres': { tidemark: openerOf(engine) } }
+  const modules = modulesFor(engine)
   const scope = { primary: cluster.url('primary'), replicas: [cluster.url(REPLICA)], secret: SECRET, modules, ...names }
 
-  let code = codeWith(part).replaceAll(/^import (.*) from ('.*')/gm, 'const $1 = modules[$2]')
-  for (const [text, by] of Object.entries(changes)) code = code.replace(text, by)
+  let code = codeWith(part)
+  for (const [text, by] of Object.entries(changes)) code = code.replaceAll(text, () => by)
+  code = asFunctionBody(code)
 
   const body = result === undefined ? `return ${code}` : `${code}\nreturn ${result}`
   return new AsyncFunction(...Object.keys(scope), body)(...Object.values(scope))
 }
 
-/** On MySQL, it makes the changes that the guide asks for. The database closes with the test. */
-function openerOf(engine: Servers['engine']) {
-  return async ({ pool, ...config }: { pool?: { max: number } }): Promise<Tidemark> => {
-    const open = (engine === 'mysql' ? onMysql : onPostgres) as typeof onPostgres
-    const sized = pool && { pool: engine === 'mysql' ? { connectionLimit: pool.max } : pool }
-    const db = await open({ ...PATIENT, ...config, ...(sized as object) })
+/** Removes what only a module or TypeScript may have. */
+function asFunctionBody(code: string): string {
+  return code
+    .replaceAll(/^import (.*) from ('.*?')/gm, (_, names, from) => `var ${names.replace(' as ', ': ')} = modules[${from}]`)
+    .replaceAll(/^export /gm, '')
+    .replaceAll('_URL!', '_URL')
+}
+
+/** What the guide imports. Each database gets the tests' patience. */
+function modulesFor(engine: Servers['engine']) {
+  const patiently = (attach: (orm: never, options: object) => unknown) => ({
+    attach: (orm: never, options: object) => attach(orm, { ...PATIENT, ...options }),
+  })
+
+  return {
+    'node:crypto': crypto,
+    express,
+    knex,
+    redis,
+    typeorm,
+    tidemark: core,
+    'tidemark/express': middleware,
+    'tidemark/knex': patiently(attachKnex),
+    'tidemark/postgres': openersOf(engine),
+    'tidemark/redis-stores': {
+      redisTokenStore: (options: never) => redisTokenStore({ timeoutMs: PATIENCE_MS, ...(options as { client: never }) }),
+    },
+    'tidemark/typeorm': patiently(attachTypeorm),
+    'tidemark/websocket': websocket,
+  }
+}
+
+/** On MySQL, they make the change that the guide asks for. The database closes with the test. */
+function openersOf(engine: Servers['engine']) {
+  const { tidemark, Tidemark } = (engine === 'mysql' ? onMysql : onPostgres) as typeof onPostgres
+
+  function configOf({ pool, ...config }: { pool?: { max?: number } }): object {
+    const isRenamed = engine === 'mysql' && pool?.max !== undefined
+    return { ...PATIENT, ...config, ...(pool && { pool: isRenamed ? { connectionLimit: pool.max } : pool }) }
+  }
+
+  function closedLater(db: onPostgres.Tidemark) {
     onTestFinished(() => db.close())
     return db
   }
+
+  return {
+    tidemark: (config: object) => tidemark(configOf(config)).then(closedLater),
+    Tidemark: { open: (config: object) => closedLater(Tidemark.open(configOf(config))) },
+  }
+}
+
+/** Serves `app` until the test has finished, and resolves to its URL. */
+export function listen(app: Express): Promise<string> {
+  return urlOf(app.listen(0, '127.0.0.1'))
+}
+
+/** Resolves to the URL of a server that has been told to listen. The server closes with the test. */
+export async function urlOf(server: Server): Promise<string> {
+  server.keepAliveTimeout = 0
+  onTestFinished(() => void server.close().closeAllConnections())
+
+  if (!server.listening) await once(server, 'listening')
+  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`
 }

@@ -35,7 +35,7 @@ export function testReports(servers: Servers): void {
 
   async function open(budget = { '5_000': String(PATIENCE_MS) }) {
     const process = { env: { REPORTS_URL: servers.cluster.url(REPLICA) } }
-    const db = await runGuide<Tidemark>(servers, 'const writePool', { result: 'db' })
+    const db = await runGuide<Tidemark>(servers, 'one pool for all replicas', { result: 'db' })
     const run = { names: { process }, changes: { ...CHANGES[engine], ...budget }, result: 'reports' }
     const reports = await runGuide<Tidemark>(servers, 'REPORTS_URL', run)
     const site = await Site.open(db, { user: ({ headers }) => headers['x-user']?.toString() })

@@ -4,10 +4,11 @@
  */
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
+import { testGuideSockets } from '../../docs/two-pools/sockets.js'
 import { whilePaused } from '../../support/replicas.js'
 import { Browser } from '../browser.js'
 import { INSTALL_TIMEOUT_MS, type InstalledExample, installExample } from '../install-example.js'
-import { answerOf, type Connect, overHttp, overSocketIo, overTrpc, overWs } from './clients.js'
+import { answerOf, type Connect, load, overHttp, overSocketIo, overTrpc, overWs } from './clients.js'
 import { testMysqlOrms } from './mysql-orms.js'
 import { testPostgraphile } from './postgraphile.js'
 import { testPrismaOptions } from './prisma-options.js'
@@ -101,6 +102,7 @@ testPostgraphile(() => example)
 testMysqlOrms(() => example)
 testPrismaOptions(() => example)
 testPrismaReplicas(() => example)
+testGuideSockets(() => load(example, 'ws'))
 
 async function start({ program, env }: Pick<Stack, 'program' | 'env'>, variant: Variant): Promise<Pair> {
   const urls = { PRIMARY_URL: cluster.url('primary'), REPLICA_URL: REPLICAS.map(name => cluster.url(name)).join(' ') }

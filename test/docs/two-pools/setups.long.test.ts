@@ -1,0 +1,44 @@
+/** The three complete setups of docs/two-pools.md, each in two processes. */
+import { beforeAll, describe, expect, test } from 'vitest'
+import { describeEachEngine, REPLICA } from '../../orm/servers.js'
+import { redisMissing } from '../../support/redis-server.js'
+import { whilePaused } from '../../support/replicas.js'
+import { testKeyClients } from './key-clients.js'
+import { type Program, SCHEMA, startProgram, unrelatedOrder, withCookies } from './programs.js'
+
+const ORMS: Record<string, Program> = {
+  'two ORM instances': { part: 'readers: [reader]', close: 'Promise.all([writer.destroy(), reader.destroy()])' },
+  'replicas only in production': { part: 'keepRouting: true', close: 'orm.destroy()' },
+}
+
+describeEachEngine(
+  'the setups of the guide to two pools',
+  servers => {
+    beforeAll(() => servers.cluster.resume(REPLICA))
+
+    describe.each(Object.entries(ORMS))('%s', (_, program) => {
+      test('the author sees an order, while a visitor reads from the replica', async () => {
+        const [first, second] = await Promise.all([startProgram(servers, program), startProgram(servers, program)])
+        const author = withCookies()
+
+        await whilePaused(servers.cluster, async () => {
+          const item = await author.order(first)
+
+          await expect.poll(() => withCookies().items(second)).not.toContain(item)
+          expect(await author.items(second)).toContain(item)
+        })
+      })
+
+      test('without a replica, the same program uses the primary', async () => {
+        const url = await startProgram(servers, { ...program, env: { REPLICA_URL: undefined } })
+
+        const items = [await withCookies().order(url), await unrelatedOrder(servers)]
+
+        expect(await withCookies().items(url)).toEqual(expect.arrayContaining(items))
+      })
+    })
+
+    describe.skipIf(redisMissing)('clients with API keys', () => testKeyClients(servers))
+  },
+  () => SCHEMA,
+)
