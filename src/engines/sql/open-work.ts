@@ -22,5 +22,18 @@ export class OpenWork {
 
 /** Counts `running` as part of `work` until it settles. */
 export function counted<T>(work: OpenWork | undefined, running: Promise<T>): Promise<T> {
-  return work === undefined ? running : running.finally(work.begin())
+  if (work === undefined) return running
+
+  // `finally` would make three promises for each statement.
+  const end = work.begin()
+  return running.then(
+    result => {
+      end()
+      return result
+    },
+    error => {
+      end()
+      throw error
+    },
+  )
 }
