@@ -180,3 +180,25 @@ test.each([
 ])('changes the catalog: %s: %s', (text, changesCatalog) => {
   expect(facts(text)).toMatchObject(changesCatalog ? { changesCatalog } : { changesCatalog, hasTemporaryDdl: true })
 })
+
+test.each([
+  ['select * from t for update nowait', 'refuses'],
+  ['select * from t where a in (select a from u for update) for share', 'refuses'],
+  ['lock tables t read, u write', 'refuses'],
+  ['explain select * from t for update', 'reads'],
+  ['select * from t lock in share mode', 'reads'],
+  ["show replica status for channel 'a'", 'checks the lag'],
+  ["show slave 'a' status", 'checks the lag'],
+  ['show all slaves status', 'checks the lag'],
+  ['select now() - a from `performance_schema`.`replication_applier_status_by_worker`', 'checks the lag'],
+  ['select f() from t for share', 'moves'],
+  ['select @a from t for share', 'moves'],
+  ['select * from performance_schema.threads', 'moves'],
+  ['show replica status; set @a = 1', 'moves'],
+  ['show status', 'moves'],
+])('given %s, the replica pool %s', (text, expected) => {
+  const { writesByText, suitsReadPool, showsReplication } = facts(text)
+  const onReplica = showsReplication ? 'checks the lag' : 'reads'
+
+  expect(writesByText ? 'refuses' : suitsReadPool ? onReplica : 'moves').toBe(expected)
+})

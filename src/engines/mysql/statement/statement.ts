@@ -32,6 +32,10 @@ export interface Statement {
   readonly writesNothing?: boolean
   /** @internal Whether the text itself writes, so that a read-only server refuses it. Code that it calls does not count. Default false. */
   readonly writesByText?: boolean | undefined
+  /** @internal Whether `db.replica.pool` sends it to a replica even without {@link replica}, as with FOR SHARE. Default false. */
+  readonly suitsReadPool?: boolean | undefined
+  /** @internal Whether the text asks a server how far its replication is, as SHOW REPLICA STATUS does. Default false. */
+  readonly showsReplication?: boolean | undefined
   readonly state: StateUse
   /** Whether the text itself shows that it leaves state. With a stored function, for example, that is only possible. */
   readonly leavesState: boolean
