@@ -3,7 +3,9 @@ import { beforeAll, describe, expect, test } from 'vitest'
 import { collect } from '../support/failover.js'
 import { afterChecks } from '../support/replicas.js'
 import { until } from '../support/until.js'
+import { DRIVERS } from './table/drivers.js'
 import { describeRule, newId, REPLICA } from './table/index.js'
+import type { Engine } from './table/servers.js'
 import type { RequestOptions } from './table/site.js'
 import { openShop, openShops, type Path, type Shop, type Side } from './two-pools/shops.js'
 
@@ -18,7 +20,9 @@ interface Stage extends Path {
   readonly cookies: Map<string, string>
 }
 
-describeRule('two pools keep their routing', {}, servers => {
+const schema = (engine: Engine) => [`CREATE PROCEDURE report() ${engine === 'mysql' ? 'SELECT 1' : "LANGUAGE sql AS 'SELECT 1'"}`]
+
+describeRule('two pools keep their routing', { schema }, servers => {
   const where = `SELECT port FROM ${servers.here}`
   let shops: Shop[]
   let withoutTokens: Shop[]
@@ -154,7 +158,61 @@ describeRule('two pools keep their routing', {}, servers => {
       await expectOf(inPost(story), [refusal, refusal])
       expect(await shops[0].paths[0].send('primary', `SELECT id FROM notes WHERE id = ${id}`)).toEqual([])
     })
+
+    test('refuses to lock rows for an update', async () => {
+      const story = ({ send }: Stage) => send('replica', `${where} FOR UPDATE`).catch(error => (error.cause ?? error).message)
+      await expectOf(story, expect.stringContaining('Send it through db.primary.pool'))
+    })
+
+    test('counts each statement that moves to the primary although it is no plain read', async () => {
+      const { db, paths } = shops[0]
+      const texts = ['CALL report()', ...(servers.engine === 'postgres' ? [`SET LOCAL work_mem = '8MB'; ${where}`] : [])]
+      const senders = paths.filter(({ name }) => name === 'pool.query' || name === 'client')
+      using reads = collect('tidemark:read')
+
+      for (const { send } of senders) {
+        for (const text of texts) await db.session().run(() => send('replica', text).then(() => send('primary', text)))
+      }
+
+      expect(reads.messages).toMatchObject(Array(2 * texts.length).fill({ reason: 'primary-only' }))
+      expect(db.reasons()).toContainEqual(expect.objectContaining({ text: 'CALL report()', count: 2 }))
+    })
   })
+
+  if (servers.engine === 'mysql') {
+    describe("the replica pool, like a plain pool on MySQL's replica", () => {
+      const STATUS = 'SHOW REPLICA STATUS'
+
+      test('takes shared locks there', async () => {
+        const story = async ({ send }: Stage) => servers.nodeAt((await send('replica', `${where} FOR SHARE`))[0].port)
+        await expectOf(story, REPLICA)
+      })
+
+      test('answers a lag check from there in every mode, even for an author whose reads have moved', async () => {
+        async function story({ send, read }: Stage) {
+          await send('primary', insert())
+          const node = await read('replica')
+          const status = await send('replica', STATUS)
+          const channels = await send('replica', 'SELECT * FROM performance_schema.replication_applier_status')
+          return [node, status.length, channels.length, (await send('primary', STATUS)).length]
+        }
+
+        const singleStatements = [...shops, withoutTokens[0]].map(shop => ({
+          ...shop,
+          paths: shop.paths.filter(({ name }) => !name.includes('transaction')),
+        }))
+        await expectOf(inPost(story), ['primary', 1, 1, 0], singleStatements)
+      })
+
+      test('answers it from there for a client that SET has pinned to the primary', async () => {
+        const client = await DRIVERS.mysql.checkOut(withoutTokens[1].db.replica.pool)
+        await client.query("SET time_zone = '+01:00'")
+        const status = await client.query(STATUS).finally(client.release)
+
+        expect(status).toMatchObject([{ Replica_SQL_Running: 'No' }])
+      })
+    })
+  }
 
   test('none of this is logged as a problem', () => {
     expect(shops.flatMap(({ log }) => log).filter(line => /replication|deferBegin|without a session/.test(line))).toEqual([])

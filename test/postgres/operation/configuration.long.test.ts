@@ -146,6 +146,8 @@ describe('a replica that may give other answers serves, with one line', () => {
     const replicas = withOptions('replica-1', '-c timezone=UTC').replace('app:', 'reader:')
     const { db, lines } = await open({ primary: withOptions('primary', '-c timezone=UTC'), replicas })
     expect(lines).toEqual([expect.stringMatching(difference)])
+    expect(lines[0]).toContain('db.replica.pool refuses all statements')
+    await expect(db.replica.pool.query('SELECT 1')).rejects.toThrow('needs one user')
     await replicaServes(db)
     await writeAndRead(db)
     expect(lines.filter(line => difference.test(line))).toHaveLength(1)

@@ -22,8 +22,11 @@ export function logDifferences(cluster: Cluster, warn: (message: string) => void
     const differences = own.otherDifferencesFrom(other).filter(each => !logged.get(node)?.has(each))
     if (differences.length === 0) return
     logged.set(node, new Set([...(logged.get(node) ?? []), ...differences]))
+    const exception = own.hasUserOf(other)
+      ? ''
+      : ' of db.pool, but db.replica.pool refuses all statements if the configured users differ'
     warn(
-      `${node.id} may return different results than the primary: its connections have ${differences.join('; ')}. It still serves reads. Give both the same settings, privileges and row-level policies`,
+      `${node.id} may return different results than the primary: its connections have ${differences.join('; ')}. It still serves reads${exception}. Give both the same settings, privileges and row-level policies`,
     )
   }
   for (const node of cluster.nodes) compare(node)
