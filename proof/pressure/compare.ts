@@ -1,0 +1,32 @@
+/** Runs rows of the comparison together, each on its plain pools and on Tidemark's. */
+import { whilePaused } from '../../test/support/replicas.js'
+import { nameOf, type Row } from './row.js'
+import { PAUSED_REPLICA, type Servers } from './servers.js'
+import { Shop } from './shop.js'
+import { Workload } from './workload.js'
+
+export interface Comparison {
+  /** The operations that each side has finished, in all rows. */
+  readonly finished: { readonly plain: number; readonly Tidemark: number }
+  /** A line for each side of a row that has not finished everything. If the plain side has not, the row proves nothing. */
+  readonly failures: readonly string[]
+}
+
+export async function compare(servers: Servers, rows: readonly Row[], scale: number): Promise<Comparison> {
+  const shops = rows.flatMap(row => [new Shop('plain', row, servers), new Shop('Tidemark', row, servers)])
+  const run = (shop: Shop) => new Workload(shop, scale).run().catch(error => shop.tally.note(error.message))
+
+  try {
+    // In turn, because many logins at once could time out on a busy machine.
+    for (const shop of shops) await shop.open()
+    await whilePaused(servers.cluster, () => Promise.all(shops.map(run)), [PAUSED_REPLICA])
+  } finally {
+    await Promise.all(shops.map(shop => shop.tally.count('closing', shop.close())))
+  }
+
+  const finished = { plain: 0, Tidemark: 0 }
+  for (const { kind, tally } of shops) finished[kind] += tally.finished
+
+  const failed = shops.filter(({ tally }) => tally.problems.length > 0)
+  return { finished, failures: failed.map(({ kind, row, tally }) => `${kind}, ${nameOf(row)}: ${tally.problems.join('; ')}`) }
+}

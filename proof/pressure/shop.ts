@@ -1,0 +1,147 @@
+/** The application of one row, on the plain pools or on Tidemark's. */
+import type { IncomingMessage } from 'node:http'
+import type { Tidemark } from '../../src/engines/postgres/index.js'
+import { replica, wait } from '../../src/index.js'
+import { Link } from '../../src/testing/network/link.js'
+import { Site } from '../../test/rules/table/site.js'
+import { portOf, SECRET, withPort } from '../../test/support/database.js'
+import { PATIENCE_MS } from '../../test/support/patience.js'
+import { until } from '../../test/support/until.js'
+import { QUIET } from '../parity/way.js'
+import { openDatabase, plainPool } from './drivers.js'
+import { nameOf, type Row } from './row.js'
+import { CURRENT_REPLICA, PAUSED_REPLICA, type Servers } from './servers.js'
+import type { Query, Rows, Target, TwoPools } from './stack.js'
+import { Tally } from './tally.js'
+
+export type Kind = 'plain' | 'Tidemark'
+/** Runs `work` as the next request of one client. */
+export type Visitor = <T>(work: () => Promise<T>) => Promise<T>
+
+/** A silent primary counts as dead after eight polls. On a busy machine, a healthy replica often misses the default timeout. */
+const SILENT_POLL_TIMEOUT_MS = 2_000
+
+export class Shop {
+  readonly tally = new Tally()
+  readonly kind: Kind
+  readonly row: Row
+  readonly servers: Servers
+  pools!: TwoPools
+  /** Sends a read that must stay off the primary. */
+  report: Query = sql => this.pools.reader.query(`/* tidemark: replica */ ${sql}`)
+  /** Lies in front of the primary if the row silences it, so that other rows can share the cluster. */
+  link: Link | undefined
+  #site: Site | undefined
+  #ending: Promise<unknown> | undefined
+  readonly #cleanups: (() => Promise<unknown>)[] = []
+
+  constructor(kind: Kind, row: Row, servers: Servers) {
+    this.kind = kind
+    this.row = row
+    this.servers = servers
+  }
+
+  /** Whether a client must see its own writes. */
+  get hasGuarantee(): boolean {
+    return this.#site !== undefined
+  }
+
+  async open(): Promise<void> {
+    const { stack, setting } = this.row
+    const target = await this.#target()
+    const options = this.kind === 'plain' ? undefined : { ...this.#commonOptions(), ...setting.options?.(target) }
+
+    this.pools = await stack.open(target, options)
+    this.#cleanups.push(() => this.pools.db?.close() ?? this.end())
+    if (setting.hasReportsPool) await this.#openReportsPool(target)
+    if (this.pools.db !== undefined && setting.middleware !== 'off') await this.#mountMiddleware(this.pools.db)
+
+    if (stack.keepsRouting) await this.#warmUp()
+  }
+
+  /** How many polls in a row the primary has left unanswered. `undefined` for the plain pools. */
+  get missedPolls(): number | undefined {
+    return this.pools.db?.partsForAdapter().core.cluster.primary?.unanswered
+  }
+
+  /** A client that keeps cookies. */
+  newBrowser(): Visitor {
+    const cookies = new Map<string, string>()
+    return work => this.#site?.request(cookies, work, { method: 'POST' }) ?? work()
+  }
+
+  /** A signed-in client that keeps no cookies. */
+  newBearer(): Visitor {
+    const headers = { authorization: `Bearer user-${this.servers.newId()}` }
+    return work => this.#site?.request(new Map(), work, { method: 'POST', headers }) ?? work()
+  }
+
+  /** Ends the two pools, once. */
+  end(): Promise<unknown> {
+    this.#ending ??= this.pools.end()
+    return this.#ending
+  }
+
+  async close(): Promise<void> {
+    for (const cleanup of this.#cleanups.splice(0).reverse()) await cleanup()
+  }
+
+  async #target(): Promise<Target> {
+    const { servers, row } = this
+    const replica = servers.url(row.condition.isReplicaPaused ? PAUSED_REPLICA : CURRENT_REPLICA)
+    const target = { engine: servers.engine, primary: servers.url('primary'), replica, size: row.size }
+    if (!row.condition.isPrimarySilent) return target
+
+    const link = await Link.open(() => portOf(target.primary))
+    this.link = link
+    this.#cleanups.push(() => link.close())
+    return { ...target, primary: withPort(target.primary, link.port) }
+  }
+
+  /** A statement's first runs may use the primary, while Tidemark checks the catalog. */
+  async #warmUp(): Promise<void> {
+    const read = this.servers.slowReadUntil(0)
+    for (const send of [this.report, this.pools.reader.query]) {
+      await until(async () => !ranOnPrimary(await send(read)), `the replica serves ${this.kind}, ${nameOf(this.row)}`)
+    }
+  }
+
+  #commonOptions(): object {
+    const pollTimeoutMs = this.row.condition.isPrimarySilent ? SILENT_POLL_TIMEOUT_MS : PATIENCE_MS
+    return { name: `shop-${this.servers.newId()}`, secret: SECRET, logger: QUIET, pollTimeoutMs }
+  }
+
+  async #mountMiddleware(db: Tidemark): Promise<void> {
+    const user = (request: IncomingMessage) => request.headers.authorization
+    const site = await Site.open(db, this.row.setting.middleware === 'with users' ? { user } : undefined)
+    this.#site = site
+    this.#cleanups.push(() => site.close())
+  }
+
+  async #openReportsPool(target: Target): Promise<void> {
+    if (this.kind === 'plain') {
+      const pool = plainPool(target.engine, target.replica, target.size)
+      this.report = pool.query
+      this.#cleanups.push(pool.end)
+      return
+    }
+
+    const reports = await openDatabase(target, {
+      ...this.#commonOptions(),
+      pollTimeoutMs: PATIENCE_MS,
+      ...(target.engine === 'mysql' ? { primary: target.primary } : { authority: async () => undefined }),
+      replicas: target.replica,
+      ladder: [replica(), wait({ budgetMs: 5_000 })],
+    })
+    this.report = async sql => {
+      const result = await reports.session().query(sql, [], { on: 'replica' })
+      return Array.isArray(result) ? result[0] : result.rows
+    }
+    this.#cleanups.push(() => reports.close())
+  }
+}
+
+/** For the rows of `Servers.slowReadUntil`. */
+export function ranOnPrimary(rows: Rows): boolean {
+  return Number(rows[0]!.on_primary) === 1
+}
