@@ -240,7 +240,7 @@ describeRule('readers', { replicas: 2, except, schema }, servers => {
     })
   })
 
-  describe('with any ORM', () => {
+  describe('with one ORM', () => {
     const [knex, sequelize] = [opener(ORMS.Knex), opener(ORMS.Sequelize)]
 
     test('another user, engine or search path, or replication, is refused without a connection', async () => {
@@ -279,6 +279,17 @@ describeRule('readers', { replicas: 2, except, schema }, servers => {
       const transaction = await writer.begin({ readOnly: true })
       await transaction.query(`INSERT INTO notes VALUES (${id})`).finally(transaction.commit)
       expect(await writer.has(id)).toBe(true)
+    })
+
+    test('a data source may be initialized after attach(), while the other is in use', async () => {
+      const typeorm = opener(ORMS.TypeORM)
+      const [writer, reader] = [await typeorm('primary'), await typeorm(REPLICA)]
+      await writer.close()
+
+      const db = await writer.attach(options([reader]))
+      await expectOn(REPLICA, reader)
+      await writer.reopen()
+      expect(await inSession(db, () => writer.save(newId()).then(() => nodeOf(reader)))).toBe('primary')
     })
 
     // This ends the cluster's primary, so it comes last.
