@@ -7,6 +7,7 @@ import { describeEachEngine, expectOnReplica, newId, type Servers, WHERE } from 
 import { DRIVERS } from '../rules/table/drivers.js'
 import { DEFAULT_POLL_TIMEOUT, until } from '../support/database.js'
 import { settled } from '../support/failover.js'
+import { BEYOND_PATIENCE_MS } from '../support/patience.js'
 import { CHEAP_LOGINS, pgBouncerMissing, startPgBouncer } from '../support/pgbouncer.js'
 
 const BEARER = { request: { mayWrite: false, hasCredentials: true, isOver: false } }
@@ -15,7 +16,9 @@ const FRESH = { node: 'primary', freshness: 'fresh' }
 async function open(servers: Servers, primary = servers.cluster.url('primary')) {
   const driver = DRIVERS[servers.engine]
   const tidemark = (servers.engine === 'mysql' ? onMysql : onPostgres) as typeof onPostgres
-  const db = await tidemark({ ...(servers.options(DEFAULT_POLL_TIMEOUT) as object), primary } as never)
+  // The driver's own timeout would end the wait for a new connection.
+  const pool = servers.engine === 'mysql' ? { connectTimeout: BEYOND_PATIENCE_MS } : {}
+  const db = await tidemark({ ...(servers.options(DEFAULT_POLL_TIMEOUT) as object), primary, pool } as never)
   onTestFinished(() => db.close())
   await expectOnReplica(db, () => driver.query(db.replica.pool, WHERE))
 
@@ -60,10 +63,6 @@ describeEachEngine('the read pool without an answer from the primary', servers =
 
   test('a long silence gives the marked fallback, while db.pool and an author keep waiting', async () => {
     const { db, driver, asBearer, inTransaction } = await open(servers)
-    // One for each read that waits, because a new connection to a silent server would end by mysql2's own timeout.
-    const clients = await Promise.all(Array.from({ length: 3 }, () => driver.checkOut(db.primary.pool)))
-    for (const text of ['BEGIN', 'COMMIT']) await Promise.all(clients.map(client => client.query(text)))
-    for (const client of clients) client.release()
     const author = db.session()
     await author.run(() => driver.query(db.primary.pool, `INSERT INTO notes VALUES (${newId()})`))
 
