@@ -1,9 +1,9 @@
 /** The rules of in-sync replicas. Chance is too slow for them, so each has a scripted schedule on simulated servers. */
 import { mutantsOf, type SourceMutant } from './mutant.js'
 
-const missed = (when: string) => ['src/engines/simulated/in-sync.test.ts', `no write is missed ${when}`] as const
+const missed = (when: string) => ['test/core/in-sync.test.ts', `no write is missed ${when}`] as const
 const UNNOTICED = missed("when the writer's entry has ended unnoticed")
-const WITHOUT_TOKEN = 'src/engines/simulated/commit-wait.test.ts'
+const WITHOUT_TOKEN = 'test/core/commit-wait.test.ts'
 const KNOWN_USER = 'a known user without a token, while others write steadily'
 
 export const IN_SYNC_MUTANTS: readonly SourceMutant[] = [
@@ -42,10 +42,7 @@ export const IN_SYNC_MUTANTS: readonly SourceMutant[] = [
       'skips-an-unknown-replica',
       'nodes.some(node => this.#choice.keyOf(node) === key && holds(node))',
       'nodes.every(node => this.#choice.keyOf(node) !== key || holds(node))',
-      [
-        'src/engines/simulated/in-sync.test.ts',
-        'a process that has never seen a replica pays the bound alone if it does not list it',
-      ],
+      ['test/core/in-sync.test.ts', 'a process that has never seen a replica pays the bound alone if it does not list it'],
     ],
   ]),
   ...mutantsOf('src/core/commit-wait/read-lease.ts', [

@@ -3,15 +3,15 @@ import { mutantsOf, type SourceMutant } from './mutant.js'
 
 const cancelled = (name: string) =>
   ['test/pool/plain-transactions.long.test.ts', `a statement that is cancelled before it is sent ${name}`] as const
-const address = (name: string) => ['src/engines/simulated/slow-address.test.ts', name] as const
-const floor = (name: string) => ['src/engines/simulated/dropped-floor.test.ts', name] as const
+const address = (name: string) => ['test/core/slow-address.test.ts', name] as const
+const floor = (name: string) => ['test/core/dropped-floor.test.ts', name] as const
 const SLOW = address('a slow address stays in use, although the application sends nothing')
 
 export const INTERRUPTION_MUTANTS: readonly SourceMutant[] = [
-  ...mutantsOf('src/engines/sql/movable-transaction.ts', [
+  ...mutantsOf('src/engines/sql/pool/movable-transaction.ts', [
     ['move-forgets-failure', 'hadFailed && !isEnd', 'false', cancelled('aborts a deferred transaction, also after its move')],
   ]),
-  ...mutantsOf('src/engines/sql/checkout.ts', [
+  ...mutantsOf('src/engines/sql/pool/checkout.ts', [
     [
       'signal-aborts-nothing',
       ' || signal?.aborted',

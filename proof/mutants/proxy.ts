@@ -246,7 +246,7 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
     ],
     ['lock-does-not-pin', 'if (this.#pins) transaction.leave()', '', pinned('with a table lock')],
   ]),
-  ...mutantsOf('src/engines/sql/consequences.ts', [
+  ...mutantsOf('src/engines/sql/statement/consequences.ts', [
     ['writing-select-not-held', 'pins && mayTouchRows', "kind === 'write'", held('a function in a SELECT')],
   ]),
   ...mutantsOf('src/proxy/client/commit-gate.ts', [

@@ -1,10 +1,10 @@
 /** When a listener's statements may be replayed after a reset. */
 import { mutantsOf, type SourceMutant } from './mutant.js'
 
-const unit = (name: string) => ['src/engines/sql/repeated-set-up.test.ts', name] as const
+const unit = (name: string) => ['src/engines/sql/connections/repeated-set-up.test.ts', name] as const
 
 export const SET_UP_MUTANTS: readonly SourceMutant[] = [
-  ...mutantsOf('src/engines/sql/repeated-set-up.ts', [
+  ...mutantsOf('src/engines/sql/connections/repeated-set-up.ts', [
     [
       'replay-repeats-write',
       'writesNothing(statements, text)))',
@@ -18,7 +18,7 @@ export const SET_UP_MUTANTS: readonly SourceMutant[] = [
       unit("a later job of the listener does not restore an earlier user's value"),
     ],
   ]),
-  ...mutantsOf('src/engines/sql/set-up-recorder.ts', [
+  ...mutantsOf('src/engines/sql/connections/set-up-recorder.ts', [
     [
       'replay-loses-late-statement',
       'else if (isListener()) this.#sent = undefined',

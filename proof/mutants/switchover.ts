@@ -1,7 +1,7 @@
 /** The rules for waiting out a switchover, and for waking. */
 import { mutantsOf, type SourceMutant } from './mutant.js'
 
-const simulated = (name: string) => ['src/engines/simulated/failover-wait.test.ts', name] as const
+const simulated = (name: string) => ['test/core/failover-wait.test.ts', name] as const
 const real = (name: string) => ['test/engines/switchover.long.test.ts', name] as const
 const OUTAGE = simulated('an outage of 30 s leaves no waiter behind, and fails fast after the budget')
 const FULL_POOL = simulated('the connection timeout holds if the primary has no free connection')
@@ -88,10 +88,7 @@ export const SWITCHOVER_MUTANTS: readonly SourceMutant[] = [
       'authority-older-than-polls',
       '&& this.#isOutdated &&',
       '&& false &&',
-      [
-        'src/engines/simulated/idle.test.ts',
-        'a waking process queries its authority during the polls, and again if they show a change',
-      ],
+      ['test/core/idle.test.ts', 'a waking process queries its authority during the polls, and again if they show a change'],
     ],
   ]),
 ]

@@ -19,7 +19,7 @@ const queued = (name: string) => ['src/core/routing/replica-queue.test.ts', name
 const LONG_SILENCE = silent('a long silence gives the marked fallback, while db.pool and an author keep waiting')
 
 export const TWO_POOLS_MUTANTS: readonly SourceMutant[] = [
-  ...mutantsOf('src/engines/sql/two-pools/pool-options.ts', [
+  ...mutantsOf('src/engines/sql/options/pool-options.ts', [
     ['read-pool-weakens-latest', ' && options.guarantee === undefined', '', rule('the replica pool never weakens latest')],
     [
       'read-pool-ignores-token',
@@ -28,7 +28,7 @@ export const TWO_POOLS_MUTANTS: readonly SourceMutant[] = [
       rule('the primary pool gives a token for a write, which moves only the reads of its author'),
     ],
   ]),
-  ...mutantsOf('src/engines/sql/statements.ts', [
+  ...mutantsOf('src/engines/sql/send/statements.ts', [
     ['update-takes-spare', 'share: shareOfStatement(classified, options),', '', locked('updates through db.primary.pool')],
   ]),
   ...mutantsOf('src/core/read/silent-primary.ts', [
@@ -58,7 +58,7 @@ export const TWO_POOLS_MUTANTS: readonly SourceMutant[] = [
       rule("the replica pool never weakens a hint, background work or a login store's write-back"),
     ],
   ]),
-  ...mutantsOf('src/engines/sql/checkout.ts', [
+  ...mutantsOf('src/engines/sql/pool/checkout.ts', [
     [
       'read-pool-client-writes',
       'if (refusal !== undefined) throw refusal',
@@ -66,7 +66,7 @@ export const TWO_POOLS_MUTANTS: readonly SourceMutant[] = [
       rule('the replica pool refuses a write, also where its reads run on the primary'),
     ],
   ]),
-  ...mutantsOf('src/engines/sql/two-pools/two-pools.ts', [
+  ...mutantsOf('src/engines/sql/two-pools.ts', [
     [
       'two-pools-share-no-spare',
       'target.divide()',

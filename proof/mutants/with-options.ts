@@ -5,7 +5,7 @@ const SUITE = 'options reach the statements of their function, and no others, on
 const rule = (name: string) => ['test/rules/with-options.long.test.ts', `${SUITE} ${name}`] as const
 const OUTLIVING = rule('work that outlives the function loses the options that weaken it')
 
-const unit = (file: string, name: string) => [`src/engines/sql/with-options/${file}.test.ts`, name] as const
+const unit = (file: string, name: string) => [`src/engines/sql/options/${file}.test.ts`, name] as const
 const ending = (how: string) => unit('options-calls', `later work loses an opt-out once the function ${how}`)
 
 const OPT_IN_SUITE = 'a function that opts in reads as in a GET, on PostgreSQL'
@@ -13,7 +13,7 @@ const optIn = (name: string) => ['test/rules/opt-in.long.test.ts', `${OPT_IN_SUI
 const SIBLINGS = optIn('its concurrent siblings stay on the primary')
 
 export const WITH_OPTIONS_MUTANTS: readonly SourceMutant[] = [
-  ...mutantsOf('src/engines/sql/with-options/options-calls.ts', [
+  ...mutantsOf('src/engines/sql/options/options-calls.ts', [
     ['options-reach-sibling', 'this.storage.run(call, work)', '(this.storage.enterWith(call), work())', rule('eventual')],
     ['opt-in-reaches-request', 'session.needs.hasOptedIn = true', "session.needs.chosen = 'in-request'", SIBLINGS],
     ['options-never-end', 'result.finally(() => call.end())', 'result', OUTLIVING],
@@ -26,7 +26,7 @@ export const WITH_OPTIONS_MUTANTS: readonly SourceMutant[] = [
       rule('a fork gets the options, and another session is logged instead'),
     ],
   ]),
-  ...mutantsOf('src/engines/sql/begin-deferral.ts', [
+  ...mutantsOf('src/engines/sql/send/begin-deferral.ts', [
     [
       'named-route-defers',
       'needs.mayWrite &&',
@@ -34,7 +34,7 @@ export const WITH_OPTIONS_MUTANTS: readonly SourceMutant[] = [
       optIn('a request that only names its guarantee keeps its transactions on the primary'),
     ],
   ]),
-  ...mutantsOf('src/engines/sql/with-options/routing-options.ts', [
+  ...mutantsOf('src/engines/sql/options/routing-options.ts', [
     [
       'any-policy-lasts',
       'usual === COMMITTED ||',
@@ -54,7 +54,7 @@ export const WITH_OPTIONS_MUTANTS: readonly SourceMutant[] = [
       optIn('work that outlives it returns to the primary'),
     ],
   ]),
-  ...mutantsOf('src/engines/sql/with-options/options-call.ts', [
+  ...mutantsOf('src/engines/sql/options/options-call.ts', [
     [
       'not-ready-outside-session',
       " && name !== 'notReady'",
@@ -62,7 +62,7 @@ export const WITH_OPTIONS_MUTANTS: readonly SourceMutant[] = [
       unit('options-calls', 'the ladder outside a session, with latest'),
     ],
   ]),
-  ...mutantsOf('src/engines/sql/with-options/in-transaction.ts', [
+  ...mutantsOf('src/engines/sql/options/in-transaction.ts', [
     [
       'same-policy-is-refused',
       'one?.name === other.name',
@@ -70,7 +70,7 @@ export const WITH_OPTIONS_MUTANTS: readonly SourceMutant[] = [
       unit('in-transaction', "a write with the transaction's policy again runs"),
     ],
   ]),
-  ...mutantsOf('src/engines/sql/checkout.ts', [
+  ...mutantsOf('src/engines/sql/pool/checkout.ts', [
     [
       'options-stay-on-client',
       'this.#begunIn = call',

@@ -1,4 +1,4 @@
-/** The entries of commit wait on real servers. `src/engines/simulated/in-sync.test.ts` has the races and the times. */
+/** The entries of commit wait on real servers. `test/core/in-sync.test.ts` has the races and the times. */
 import { createConnection } from 'mysql2/promise'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'

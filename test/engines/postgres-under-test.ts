@@ -12,7 +12,7 @@ import { postgresEngine } from '../../src/engines/postgres/postgres-engine.js'
 import { Statements } from '../../src/engines/postgres/send/statements.js'
 import { CatalogClassifier } from '../../src/engines/postgres/statement/catalog-classifier.js'
 import { loadParser } from '../../src/engines/postgres/statement/index.js'
-import { Opening } from '../../src/engines/sql/opening.js'
+import { Opening } from '../../src/engines/sql/send/opening.js'
 import {
   type Cluster,
   type ContractClient,

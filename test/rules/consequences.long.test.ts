@@ -8,7 +8,7 @@
  * - `C`: the metrics count a write.
  * - `R`: the statement is retried if the primary crashes before it answers.
  *
- * The header of `src/engines/sql/consequences.ts` explains where the paths differ.
+ * The header of `src/engines/sql/statement/consequences.ts` explains where the paths differ.
  */
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { expect, onTestFinished, test, vi } from 'vitest'

@@ -1,7 +1,7 @@
 /** Serves the real dashboard of each of a demo's databases, under `/dashboard/<name>/`. */
 import { type Dashboard, dashboard, type ShownDatabase } from '../../dashboard/dashboard.js'
 import { toNodeListener } from '../../dashboard/node-listener.js'
-import { CANARY_DEFAULTS, type Canary, type CanaryOptions } from '../../engines/sql/canary.js'
+import { CANARY_DEFAULTS, type Canary, type CanaryOptions } from '../../engines/sql/tables/canary.js'
 import type { ToolDatabase } from '../../verify/engines/tool-engine.js'
 import { type Html, html } from './html.js'
 import { MAX_LAG_MS } from './lagging-cluster.js'

@@ -3,7 +3,7 @@ import { requireDriver as requireMysql } from '../../engines/mysql/driver/driver
 import { canaryTable as mysqlCanary } from '../../engines/mysql/tables/canary-table.js'
 import { requireDriver as requirePg } from '../../engines/postgres/driver/driver.js'
 import { canaryTable as postgresCanary } from '../../engines/postgres/tables/canary-table.js'
-import { CANARY_DEFAULTS } from '../../engines/sql/canary.js'
+import { CANARY_DEFAULTS } from '../../engines/sql/tables/canary.js'
 import type { EngineName } from '../../verify/engines/tool-engine.js'
 import type { Policy, RawPool } from './policies.js'
 

@@ -42,7 +42,7 @@
  * - `core/latest/latest-fences.ts` gives a read its fence. `core/session/bookmark.ts` records what a caller has seen.
  * - `core/cache/fenced-cache.ts` needs the primary's present position, because writes do not wait for caches.
  * - `engines/postgres` and `engines/mysql` publish the entries: `server/entries.ts`, `connections/entry-board.ts`.
- * - `engines/sql/held-rows.ts` holds a write's rows. `engines/sql/admin/entry-findings.ts` serves `tidemark status`.
+ * - `engines/sql/pool/held-rows.ts` holds a write's rows. `engines/sql/admin/entry-findings.ts` serves `tidemark status`.
  * - `proxy/client/commit-gate.ts` holds the proxy's messages. `proxy/client/bookmarks.ts` makes each client a caller.
  */
 

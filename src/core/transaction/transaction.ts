@@ -21,7 +21,7 @@
  * **Order of reading.** `transaction-steps.ts` (the engine's side), `run` and `#end` in this file, `transaction-record.ts`
  * (writes and their sessions), `transaction-reads.ts` (outcomes). `npm run trace -- transaction` prints the calls.
  *
- * The engine moves a read-only transaction between servers (`engines/sql/movable-transaction.ts`). A transaction that cannot
+ * The engine moves a read-only transaction between servers (`engines/sql/pool/movable-transaction.ts`). A transaction that cannot
  * move any more is *pinned* to its replica. (A pinned *client* is one that keeps its connection to the primary.)
  */
 

@@ -1,4 +1,4 @@
-/** What the core does about a statement on the primary. `engines/sql/consequences.ts` decides that for the SQL engines. */
+/** What the core does about a statement on the primary. `engines/sql/statement/consequences.ts` decides that for the SQL engines. */
 
 export interface Consequences {
   /** Its sessions get the position from after its commit. */

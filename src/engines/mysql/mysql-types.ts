@@ -1,6 +1,6 @@
 /** MySQL's types for the classes that all SQL engines share. */
 import type { QueryOptions } from 'mysql2'
-import type { SqlTypes } from '../sql/sql-types.js'
+import type { SqlTypes } from '../sql/statement/sql-types.js'
 import type { MysqlNodeSpec } from './config.js'
 import type { Lease } from './connections/lease.js'
 import type { MysqlNode } from './connections/mysql-node.js'

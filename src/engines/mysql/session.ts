@@ -1,7 +1,7 @@
 /** Sessions on MySQL, with their queries and transactions. */
 import type { QueryOptions as DriverOptions, Pool, QueryResult } from 'mysql2'
+import type { QueryOptions, StepOptions, TransactionOptions } from '../sql/options/session-options.js'
 import { type CachedValue, RolledBackError, SqlSession } from '../sql/session.js'
-import type { QueryOptions, StepOptions, TransactionOptions } from '../sql/session-options.js'
 import { errnoOf } from './driver/driver-errors.js'
 import { type Request, type Result, requestOf } from './driver/request.js'
 import type { MysqlTypes } from './mysql-types.js'

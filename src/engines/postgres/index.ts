@@ -1,11 +1,11 @@
 /** The public names of `tidemark/postgres`. */
 export type { AuthorityStatus } from '../../core/cluster/authority.js'
 export { NoPrimaryError, OutcomeUnknownError } from '../../core/execution/errors.js'
-export { CANARY_DEFAULTS, type Canary, type CanaryOptions } from '../sql/canary.js'
-export { NeedsPrimaryError } from '../sql/needs-primary-error.js'
+export type { RoutingOptions } from '../sql/options/routing-options.js'
+export type { QueryOptions, TransactionOptions } from '../sql/options/session-options.js'
 export { RolledBackError } from '../sql/session.js'
-export type { QueryOptions, TransactionOptions } from '../sql/session-options.js'
-export type { RoutingOptions } from '../sql/with-options/routing-options.js'
+export { NeedsPrimaryError } from '../sql/statement/needs-primary-error.js'
+export { CANARY_DEFAULTS, type Canary, type CanaryOptions } from '../sql/tables/canary.js'
 export { NoSessionError, type WritesWithoutSession } from '../sql/writes-without-session.js'
 export type {
   AuthorityFunction,

@@ -1,6 +1,6 @@
 /** PostgreSQL's types for the classes of `engines/sql`. */
 import type pg from 'pg'
-import type { SqlTypes } from '../sql/sql-types.js'
+import type { SqlTypes } from '../sql/statement/sql-types.js'
 import type { PostgresNodeSpec } from './config.js'
 import type { Lease } from './connections/lease.js'
 import type { PostgresNode } from './connections/postgres-node.js'

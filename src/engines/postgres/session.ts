@@ -1,7 +1,7 @@
 /** Sessions on PostgreSQL, with their queries and transactions. */
 import type pg from 'pg'
+import type { QueryOptions, StepOptions, TransactionOptions } from '../sql/options/session-options.js'
 import { type CachedValue, SqlSession } from '../sql/session.js'
-import type { QueryOptions, StepOptions, TransactionOptions } from '../sql/session-options.js'
 import type { QueryInput } from './driver/driver.js'
 import type { PostgresTypes } from './postgres-types.js'
 

@@ -1,7 +1,7 @@
 /** Runs the statements for Tidemark's own tables: the tables of a token store, and the table for regions. */
 import type { Database } from '../../core/database/database.js'
 import type { NodeLease } from '../../core/execution/execution-context.js'
-import { onPrimaryForStore } from '../sql/store-connection.js'
+import { onPrimaryForStore } from '../sql/tables/store-connection.js'
 import type { PostgresNodeSpec } from './config.js'
 import type { Lease } from './connections/lease.js'
 import type { PostgresNode } from './connections/postgres-node.js'

@@ -6,7 +6,7 @@
 import type { OperatorLog } from '../../core/events/operator-log.js'
 import { TidemarkError } from '../../core/support/errors.js'
 import { RecentMap } from '../../core/support/recent-map.js'
-import type { SqlStatement } from './classified.js'
+import type { SqlStatement } from './statement/classified.js'
 
 /** What happens to a write that belongs to no session. */
 export type WritesWithoutSession = 'warn' | 'error' | 'allow'

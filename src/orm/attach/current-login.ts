@@ -1,4 +1,4 @@
-import { loginProviders } from '../../engines/sql/login-providers.js'
+import { loginProviders } from '../../engines/sql/connections/login-providers.js'
 import type { DriverOptions } from './orm-engine.js'
 import { cannotCarryOver } from './refusal.js'
 

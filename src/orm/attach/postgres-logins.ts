@@ -5,7 +5,7 @@
  */
 import type pg from 'pg'
 import { type Driver, destroy, isDestroyed } from '../../engines/postgres/driver/driver.js'
-import { type LoginProvider, loginProviders } from '../../engines/sql/login-providers.js'
+import { type LoginProvider, loginProviders } from '../../engines/sql/connections/login-providers.js'
 
 type ClientClass = Driver['Client']
 

@@ -2,7 +2,7 @@
 import { EventEmitter } from 'node:events'
 import { systemClock } from '../../core/support/clock.js'
 import { settleWithin } from '../../core/support/settle-within.js'
-import { isSqlError, nextTurn, StatementWatch } from '../../engines/sql/statement-watch.js'
+import { isSqlError, nextTurn, StatementWatch } from '../../engines/sql/connections/statement-watch.js'
 import type { KnexClient, KnexConnection } from './internals.js'
 
 /** Knex waits for no listener, so one may itself wait for a query, which needs the connection that is being set up. */

@@ -4,7 +4,7 @@
  * with each read until writes starve. So they are skipped. The listeners are still called, because they may count.
  */
 import { EventEmitter } from 'node:events'
-import { SENDING_METHODS } from '../../engines/sql/statement-watch.js'
+import { SENDING_METHODS } from '../../engines/sql/connections/statement-watch.js'
 import type { Attachment } from '../attach/attachment.js'
 import { startListeners } from './call-listeners.js'
 import type { KnexClient, KnexConnection } from './internals.js'

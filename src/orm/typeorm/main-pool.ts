@@ -1,5 +1,5 @@
 import type { PoolKind } from '../../engines/sql/dialect.js'
-import { KINDS } from '../../engines/sql/two-pools/two-pools.js'
+import { KINDS } from '../../engines/sql/two-pools.js'
 import type { AttachedDatabase } from '../attach/options.js'
 import type { Routing } from './internals.js'
 

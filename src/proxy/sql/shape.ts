@@ -6,7 +6,7 @@ import { LRUCache } from 'lru-cache'
 import { STATEMENT_CACHE_DEFAULTS } from '../../engines/postgres/statement/index.js'
 import { MAX_SHORTENED } from '../../engines/postgres/statement/long-text.js'
 import { withoutValues } from '../../engines/postgres/without-values.js'
-import { skim } from '../../engines/sql/skim.js'
+import { skim } from '../../engines/sql/statement/skim.js'
 import { COMMIT_WAIT, GUARANTEE, GUARANTEES, isOwnShow, type Misuse, type OwnShow, SETTABLE, TOKEN } from './own-settings.js'
 
 /** Shared by all texts that differ only in their values. */

@@ -4,7 +4,7 @@ import { loadDriver, requireDriver } from '../../engines/mysql/driver/driver.js'
 import { breaksConnection, errnoOf, isServerError } from '../../engines/mysql/driver/driver-errors.js'
 import { mysqlTokenStore, type Tidemark, type TidemarkConfig, tidemark } from '../../engines/mysql/index.js'
 import { splitHosts, splitList } from '../../engines/sql/split-urls.js'
-import { MISSING } from '../../engines/sql/table-token-store.js'
+import { MISSING } from '../../engines/sql/tables/table-token-store.js'
 import { mysqlReplicaControl, replicaStatus } from './mysql-replica.js'
 import type { PlainPool, PoolLimits, ScratchSql, ToolEngine } from './tool-engine.js'
 

@@ -1,6 +1,6 @@
 import type { EventEmitter } from 'node:events'
 import type { Connection, QueryOptions } from 'mysql2'
-import { copyValues, isObject } from '../../sql/copy-values.js'
+import { copyValues, isObject } from '../../sql/pool/copy-values.js'
 
 export type Method = 'query' | 'execute'
 

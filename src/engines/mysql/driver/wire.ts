@@ -6,7 +6,7 @@ import type { Clock } from '../../../core/support/clock.js'
 import { inBackground } from '../../../core/support/in-background.js'
 import { settleWithin } from '../../../core/support/settle-within.js'
 import { setImmediate } from '../../../core/support/timers.js'
-import { loginProviders } from '../../sql/login-providers.js'
+import { loginProviders } from '../../sql/connections/login-providers.js'
 import type { Row } from '../server/internal-queries.js'
 import type { Driver } from './driver.js'
 

@@ -6,7 +6,7 @@
  */
 import { replica } from '../../../core/routing/replica.js'
 import { copyWith } from '../../../core/support/copy-with.js'
-import type { StatementOptions } from '../../sql/query-options.js'
+import type { StatementOptions } from '../../sql/options/query-options.js'
 import type { Statement } from '../statement/index.js'
 
 const ON_ANY_REPLICA: StatementOptions = {

@@ -1,6 +1,6 @@
 /** Decides where statements run, and keeps its decisions. */
 import { LRUCache } from 'lru-cache'
-import { skim } from '../../sql/skim.js'
+import { skim } from '../../sql/statement/skim.js'
 import { analyse, unknownStatement } from './analyse.js'
 import { ONLY_ON } from './builtins.js'
 import { shapeOf } from './shape.js'

@@ -1,6 +1,6 @@
 /** The table of the canary, and the SQL for it. */
-import type { CanaryTable } from '../../sql/canary.js'
-import { quotedTable } from '../../sql/table-name.js'
+import type { CanaryTable } from '../../sql/tables/canary.js'
+import { quotedTable } from '../../sql/tables/table-name.js'
 import { isMissingTable } from '../driver/driver-errors.js'
 
 export function canaryTable(table: string): CanaryTable {

@@ -9,7 +9,7 @@
  */
 import type { Position } from '../../../core/position/position.js'
 import type { TokenStore } from '../../../core/session/token-store.js'
-import { quotedTable } from '../../sql/table-name.js'
+import { quotedTable } from '../../sql/tables/table-name.js'
 import {
   MISSING,
   type PrimaryQuery,
@@ -19,7 +19,7 @@ import {
   tableStoreOptions,
   tableTokenStore,
   withTable,
-} from '../../sql/table-token-store.js'
+} from '../../sql/tables/table-token-store.js'
 import { errnoOf, isMissingTable } from '../driver/driver-errors.js'
 
 /** Among the values of a statement, it stands for the reign of the primary that runs the statement. */

@@ -8,7 +8,7 @@
  * - One connection has the same object for as long as it keeps its state, as in the driver's pool.
  * - A reset (`reset-connection.ts`) ends that object. All properties and listeners of the application are on the
  *   object, not on the driver's client. So the next object has none of them, and the library sets it up again.
- * - If a failover replaces a connection that has no state (`sql/client-retry.ts`), the object follows its checkout to the new
+ * - If a failover replaces a connection that has no state (`sql/pool/client-retry.ts`), the object follows its checkout to the new
  *   connection. The old one is closed, so nobody else gets that object.
  */
 import { EventEmitter } from 'node:events'

@@ -1,9 +1,9 @@
 /** Cursors, streams and other objects that send themselves: the driver calls them submittables. */
 
 import type { EventEmitter } from 'node:events'
-import { hearInThisContext, inThisContext } from '../../sql/callers-context.js'
-import { copyValues } from '../../sql/copy-values.js'
-import { HeldRows } from '../../sql/held-rows.js'
+import { hearInThisContext, inThisContext } from '../../sql/connections/callers-context.js'
+import { copyValues } from '../../sql/pool/copy-values.js'
+import { HeldRows } from '../../sql/pool/held-rows.js'
 import type { Connection } from './driver.js'
 import { isServerError } from './driver-errors.js'
 

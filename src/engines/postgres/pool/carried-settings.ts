@@ -10,7 +10,7 @@
  *
  * `search_path` is the exception: it may travel only with the value that connections start with (`starting-path.ts`).
  */
-import type { ClientStatement } from '../../sql/held-connection.js'
+import type { ClientStatement } from '../../sql/pool/held-connection.js'
 import type { PostgresTypes } from '../postgres-types.js'
 import type { Operand } from '../statement/constant-settings.js'
 import { literal, parseSearchPath } from '../statement/index.js'

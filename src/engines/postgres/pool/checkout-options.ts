@@ -1,5 +1,5 @@
 /** What a checked-out client needs from its pool, and what it tells the pool. */
-import type { SqlCheckoutOptions } from '../../sql/checkout.js'
+import type { SqlCheckoutOptions } from '../../sql/pool/checkout.js'
 import type { Connection, Driver } from '../driver/driver.js'
 import type { PostgresTypes } from '../postgres-types.js'
 import type { Statements } from '../send/statements.js'

@@ -3,7 +3,7 @@
  * a free one of the pool. No server knows a virtual PID (`virtual-pid.ts`), so these clients handle such a request themselves.
  */
 import type pg from 'pg'
-import { type Callback, callBack } from '../../sql/callback.js'
+import { type Callback, callBack } from '../../sql/pool/callback.js'
 import type { QueryInput } from '../driver/driver.js'
 import { isSubmittable } from '../driver/submittable.js'
 import { cancelByVirtualPid } from './virtual-pid.js'

@@ -8,7 +8,7 @@
  */
 import type pg from 'pg'
 import { markConnectError } from '../../../core/execution/connect-errors.js'
-import { type Callback, callBack } from '../../sql/callback.js'
+import { type Callback, callBack } from '../../sql/pool/callback.js'
 import type { QueryInput } from '../driver/driver.js'
 
 /** The pool's method that returns a {@link DeferredClient}, or `undefined` if the caller must use `connect()`. */

@@ -5,7 +5,7 @@
  * another value the second time. So the replica is asked for the value at once: later it may have died.
  */
 import type pg from 'pg'
-import type { ClientStatement, Effect } from '../../sql/held-connection.js'
+import type { ClientStatement, Effect } from '../../sql/pool/held-connection.js'
 import { OWN_TYPES, statementText } from '../driver/driver.js'
 import type { PostgresTypes } from '../postgres-types.js'
 import { pinsTransaction } from '../transaction-rule.js'

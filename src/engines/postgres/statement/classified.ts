@@ -1,5 +1,5 @@
 /** The facts about a statement that decide where it runs. */
-import type { SqlClassified } from '../../sql/classified.js'
+import type { SqlClassified } from '../../sql/statement/classified.js'
 import type { SearchPath, SessionUse, Statement, StateUse } from './index.js'
 
 /** Everything that routing needs to know about a statement. While the catalog cannot tell, `SessionUse` says the worst. */

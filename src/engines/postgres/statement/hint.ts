@@ -1,5 +1,5 @@
 /** Finds the hints `tidemark: primary` and `tidemark: replica` in SQL comments. They say where a statement runs. */
-import { hintIn } from '../../sql/hint.js'
+import { hintIn } from '../../sql/statement/hint.js'
 import { comments } from './parser.js'
 
 const MENTION = /tidemark/i

@@ -11,7 +11,7 @@
  *   A replica that has caught up spares the primary most fingerprints (`replica-confirmation.ts`).
  * - **A long read is parsed without its values** (`statement/long-text.ts`). A text that is still too long
  *   runs as if it could write. Its words decide only how it is counted, and whether a snapshot may run it
- *   (`engines/sql/skim.ts`).
+ *   (`engines/sql/statement/skim.ts`).
  * - **A read that the primary can serve waits for the catalog only briefly** (`catalog-classifier.ts`).
  *   DDL causes a check only when a read needs one. A look-up leaves out the names that a migration's
  *   lock blocks (`beside-locks.ts`).

@@ -1,5 +1,5 @@
 /** What can be known of a text that is not parsed. Most long reads are long only by a list of values. */
-import { beginsLikeRead, skim } from '../../sql/skim.js'
+import { beginsLikeRead, skim } from '../../sql/statement/skim.js'
 import { withoutValues } from '../without-values.js'
 import type { Statement } from './statement.js'
 

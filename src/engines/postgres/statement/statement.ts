@@ -1,4 +1,4 @@
-import type { TransactionModes } from '../../sql/transaction-modes.js'
+import type { TransactionModes } from '../../sql/statement/transaction-modes.js'
 import type { ConstantSetting } from './constant-settings.js'
 import type { SessionUse } from './session-use.js'
 

@@ -1,7 +1,7 @@
 /** The table of the canary (a regular test of the guarantees, see `canary.ts`), and the SQL for it. */
 import type pg from 'pg'
-import type { CanaryTable } from '../../sql/canary.js'
-import { quotedTable } from '../../sql/table-name.js'
+import type { CanaryTable } from '../../sql/tables/canary.js'
+import { quotedTable } from '../../sql/tables/table-name.js'
 import { codeOf, UNDEFINED_TABLE } from '../driver/driver-errors.js'
 import { type Publications, publicationsOfNewTable } from './publications.js'
 

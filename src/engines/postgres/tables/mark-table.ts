@@ -1,9 +1,9 @@
-/** The statements on the token store's mark: see `engines/sql/mark-row.ts`. */
+/** The statements on the token store's mark: see `engines/sql/tables/mark-row.ts`. */
 
 import { MARK_MS } from '../../../core/session/store-mark.js'
 import { ConfigurationError } from '../../../core/support/errors.js'
-import type { MarkTable } from '../../sql/mark-row.js'
-import { type PrimaryQuery, type TableSetUp, withTable } from '../../sql/table-token-store.js'
+import type { MarkTable } from '../../sql/tables/mark-row.js'
+import { type PrimaryQuery, type TableSetUp, withTable } from '../../sql/tables/table-token-store.js'
 import { codeOf, INSUFFICIENT_PRIVILEGE, UNDEFINED_TABLE } from '../driver/driver-errors.js'
 import { CALLER } from '../server/grants.js'
 import { CREATE_MARK_TABLE, LACKS_MARK_TABLE, MARK_SCHEMA, MARK_TABLE, PUBLISH_MARK_TABLE } from '../server/mark-schema.js'

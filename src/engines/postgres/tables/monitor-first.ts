@@ -10,7 +10,7 @@
  */
 import type { Clock } from '../../../core/support/clock.js'
 import { describeError } from '../../../core/support/describe-error.js'
-import type { PrimaryQuery } from '../../sql/table-token-store.js'
+import type { PrimaryQuery } from '../../sql/tables/table-token-store.js'
 import { codeOf, INSUFFICIENT_PRIVILEGE, isLoginRefused, UNDEFINED_TABLE } from '../driver/driver-errors.js'
 
 /** Each refused statement is a line in the server's log, so the monitor's user is retried only after this time. */

@@ -1,5 +1,5 @@
 /**
- * A token store in a table on PostgreSQL's primary: see `engines/sql/table-token-store.ts`.
+ * A token store in a table on PostgreSQL's primary: see `engines/sql/tables/table-token-store.ts`.
  *
  * **The table is UNLOGGED.** So storing a position logs only its commit, and waits for no flush or replica. After a
  * crash, and on a promoted standby, an unlogged table is empty. That is safe: an unknown user reads from the primary
@@ -15,7 +15,7 @@ import {
   tableStoreOptions,
   tableTokenStore,
   withTable,
-} from '../../sql/table-token-store.js'
+} from '../../sql/tables/table-token-store.js'
 import { codeOf, INSUFFICIENT_PRIVILEGE, UNDEFINED_TABLE } from '../driver/driver-errors.js'
 import { monitorFirst } from './monitor-first.js'
 import { type PositionTable, positionTable } from './position-table.js'

@@ -1,0 +1,13 @@
+import type { Socket } from 'node:net'
+import type { Duplex } from 'node:stream'
+import type { Node } from '../../../core/node/node.js'
+
+/** Updates `Node.lacksHandshake` for a new connection of the monitor. An application's own `stream` may have no handshake. */
+export function watchHandshake(node: Node, stream: Duplex | undefined): void {
+  node.lacksHandshake = (stream as Socket | undefined)?.connecting === true
+  if (!node.lacksHandshake) return
+
+  stream?.once('connect', () => {
+    node.lacksHandshake = false
+  })
+}

@@ -1,0 +1,46 @@
+/** Carries in a statement's options which of the two pools has sent it, to the code that routes it. */
+import type { Scope } from '../../../core/execution/execution-context.js'
+import type { Share } from '../../../core/fairness/pool-shares.js'
+import { copyWith } from '../../../core/support/copy-with.js'
+import { runsAnywhere, type SqlClassified } from '../statement/classified.js'
+import { optionsFor } from './options-call.js'
+import { NO_OPTIONS, type PoolSide, type StatementOptions } from './query-options.js'
+
+/** What a pool adds. Most statements have no options of their own, and get these very objects. */
+const PRIMARY_POOL: StatementOptions = Object.freeze({ side: 'primary' })
+const REPLICA_POOL: StatementOptions = Object.freeze({ side: 'replica' })
+const REPLICA_POOL_OPTED_IN: StatementOptions = Object.freeze({ side: 'replica', guarantee: 'read-your-writes' as const })
+
+/** The options of a statement that `pool.query()` sends. */
+export function optionsOfPool({ side, share }: Pick<StatementOptions, 'side' | 'share'>, scope: Scope): StatementOptions {
+  const options = withSide(side, scope, optionsFor(scope))
+  return side === undefined && share !== undefined ? copyWith(options, { share }) : options
+}
+
+/**
+ * The share that a single statement needs on the primary. A plain read needs one only if it is known to come from the write pool,
+ * because a pool without a share may stand for both.
+ */
+export function shareOfStatement(classified: SqlClassified, { side, share }: StatementOptions): Share | undefined {
+  if (side === 'primary' || share === 'write') return 'write'
+  if (runsAnywhere(classified)) return undefined
+  return side === 'replica' || share === 'read' ? 'read' : 'write'
+}
+
+/**
+ * Completes a statement's options, which already include those of `db.withOptions()`.
+ *
+ * A session's statement on the replica pool opts in, unless it has a guarantee of its own. That only removes the rule for a
+ * request's method, so it weakens nothing else (`core/session/request-needs.ts`).
+ *
+ * The primary pool does not use `on: 'primary'`, which would make each read in a transaction count as a write.
+ */
+export function withSide(side: PoolSide | undefined, scope: Scope, options: StatementOptions = NO_OPTIONS): StatementOptions {
+  if (side === undefined) return options
+
+  const optsIn = side === 'replica' && typeof scope === 'object' && options.guarantee === undefined
+  if (optsIn) scope.needs.hasOptedIn = true
+
+  const added = side === 'primary' ? PRIMARY_POOL : optsIn ? REPLICA_POOL_OPTED_IN : REPLICA_POOL
+  return options === NO_OPTIONS ? added : copyWith(options, added)
+}

@@ -1,0 +1,452 @@
+/**
+ * Runs the statements of a checked-out client, from its checkout to its release.
+ *
+ * **The rule.** From its first statement that may read or leave connection state, a client keeps one connection to
+ * the primary, until its release. Only reads and read-only transactions before that statement may go to replicas.
+ *
+ * **Why.** Users of a client expect one connection. Settings, temporary tables, locks and the last generated id
+ * belong to *one* connection. Suppose that a function sets the tenant on one connection, and the next read runs on
+ * another. That read would show another tenant's rows.
+ *
+ * No list of functions can tell which statements use such state. So Tidemark assumes it of every statement, unless it
+ * can rule it out. A read without connection state returns the same rows on every connection that has the session's
+ * writes.
+ *
+ * **The effect.** Some libraries check out a client for each statement: their reads can go to replicas. Other
+ * programs keep a client for longer: like a plain pool, it gives them one connection to the primary.
+ *
+ * **The states** (`client-states/`). This class queues and classifies a statement, and the client's state runs it.
+ *
+ * - `Unconnected`, until a statement needs a connection. A read-only BEGIN may get a replica's, and all others the primary's.
+ * - `OnReplica`, until the transaction ends, or moves to the primary.
+ * - `Pinned` to the primary, until the release.
+ *
+ * Two short states can come before `Pinned`, so that it has no exceptions. `Untouched` survives a failover, and `Provisional`
+ * has a transaction that may not need the primary after all.
+ */
+
+import type { Scope } from '../../../core/execution/execution-context.js'
+import type { Share } from '../../../core/fairness/pool-shares.js'
+import type { KeptValue } from '../../../core/routing/session-cache.js'
+import { COMMITTED } from '../../../core/routing/write-policy.js'
+import { Bookmark } from '../../../core/session/bookmark.js'
+import type { Session } from '../../../core/session/session.js'
+import { copyWith } from '../../../core/support/copy-with.js'
+import { untilAborted } from '../../../core/support/until-aborted.js'
+import { asPoolWork, isListener } from '../connections/repeated-set-up.js'
+import { optionsInTransaction } from '../options/in-transaction.js'
+import { needsEntry, withEntry } from '../options/logged-options.js'
+import { callFor, type OptionsCall } from '../options/options-call.js'
+import { withSide } from '../options/pool-options.js'
+import { NO_OPTIONS, type PoolSide, type StatementOptions } from '../options/query-options.js'
+import { refusalOf } from '../send/refusals.js'
+import type { SqlStatements } from '../send/statements.js'
+import { runsAnywhere, type SqlStatement } from '../statement/classified.js'
+import type { Input, SqlTypes, Values } from '../statement/sql-types.js'
+import type { Client, ClientState, HoldOptions, Running } from './client-states/client-state.js'
+import { OnReplica } from './client-states/on-replica.js'
+import { Pinned } from './client-states/pinned.js'
+import { stateOnPrimary } from './client-states/provisional.js'
+import { runStream, type StreamWork } from './client-states/run-stream.js'
+import { Unconnected } from './client-states/unconnected.js'
+import { Untouched } from './client-states/untouched.js'
+import { type ClientStatement, type SqlHeldConnection, type StatementResult, sessionOf } from './held-connection.js'
+import type { PlainTransaction } from './plain-transaction.js'
+import { StatementQueue } from './statement-queue.js'
+
+export interface SqlCheckoutOptions<T extends SqlTypes> {
+  readonly statements: SqlStatements<T>
+  /**
+   * Returns the session that the next statement belongs to. Without a session, returns where the statement runs: on
+   * the `primary`, or on any replica (`eventual`). Called for every statement, with its `text`. Then it may throw, to
+   * refuse the statement.
+   */
+  readonly scope: (text?: string) => Scope
+  /** @internal Default `write`. */
+  readonly share?: Share | undefined
+  /** @internal Set for a client of one of the two pools. */
+  readonly side?: PoolSide | undefined
+  /** Called when all statements so far have ended. */
+  readonly onDrain?: () => void
+  /**
+   * Called when the client has failed to get a connection. A plain pool would have failed at the checkout, so the caller
+   * may never release this client: Drizzle does not after a failed BEGIN. It must block no other caller from then on.
+   */
+  readonly onConnectFailed?: (() => void) | undefined
+}
+
+export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnection<T> = SqlHeldConnection<T>>
+  implements Client<T, C>
+{
+  state: ClientState<T> = new Unconnected(this)
+  heldConnection: C | undefined
+  readonly statements: SqlStatements<T>
+  readonly queue: StatementQueue
+  readonly #options: SqlCheckoutOptions<T>
+  /** What the client has seen with commit wait. After a statement of a session, it is that session's. */
+  #bookmark: Bookmark | undefined
+  /** `discarded`: it was released with an error, so its running statements may fail. */
+  #release: 'released' | 'discarded' | undefined
+  /** The error with which {@link holdConnection} has last failed. */
+  #connectError: unknown
+  /** The call of `db.withOptions()` that has begun the open transaction. */
+  #begunIn: OptionsCall | undefined
+  #hasTemporaryTable = false
+  /** After this call, `close()` does not wait for the client, because it is released or may never be. */
+  protected readonly stopCounting: () => void
+
+  constructor(options: SqlCheckoutOptions<T>) {
+    this.#options = options
+    this.statements = options.statements
+    this.queue = new StatementQueue(() => this.isClosed && !this.outlivesConnection, options.onDrain)
+    this.stopCounting = this.statements.openCheckouts.begin()
+  }
+
+  /** Takes a connection by `Executor.begin`, and wraps it. */
+  abstract connectFor(scope: Scope, options: HoldOptions): Promise<C>
+
+  /** Whether the error has a known cause on a replica: it lacks a migration, has failed, or refuses what the primary does. */
+  abstract mayWorkOnPrimary(classified: T['classified'], error: unknown): boolean
+
+  /** Whether the connection that the client keeps has closed. */
+  abstract get isClosed(): boolean
+
+  /** Emits the events of a lost connection, which were held back while the client could outlive it. */
+  abstract reportLoss(error: unknown): void
+
+  /** Adds `waitSignal`, the client's share and the engine's own fields for a read that needs none of the client's connections. */
+  protected abstract optionsForRead(options: StatementOptions, waitSignal: AbortSignal): StatementOptions
+
+  /** Called when the client begins to keep a connection, and with `undefined` before it releases the connection. */
+  protected abstract onHold(heldConnection: C | undefined): Promise<void> | undefined
+
+  get isOnPrimary(): boolean {
+    return this.heldConnection?.onPrimary === true
+  }
+
+  /** As {@link isOnPrimary}, for an application that learns the connection's id. The client keeps that connection then. */
+  pinIfOnPrimary(): boolean {
+    if (!this.isOnPrimary) return false
+
+    this.keepConnection()
+    this.state.pin?.()
+    return true
+  }
+
+  /** From now on, a failover does not replace the client's connection. */
+  keepConnection(): void {
+    this.state.keepConnection?.()
+  }
+
+  /** Whether the client would go on after the loss of its connection. Libraries must not hear of that loss. */
+  get outlivesConnection(): boolean {
+    return this.state.outlivesConnection
+  }
+
+  get inTransaction(): boolean {
+    return this.heldConnection?.inTransaction === true
+  }
+
+  /** Resolves when all statements have ended. After a release, the connection is back in its pool by then. */
+  get settled(): Promise<unknown> {
+    return this.queue.settled
+  }
+
+  get isBusy(): boolean {
+    return !this.queue.isEmpty
+  }
+
+  get isReleased(): boolean {
+    return this.#release !== undefined
+  }
+
+  get isDiscarded(): boolean {
+    return this.#release === 'discarded'
+  }
+
+  /**
+   * Runs one statement when the client's previous ones have ended. A write policy may hold back the result of a
+   * commit until enough servers have applied it. Meanwhile the client can run other statements, or be released. Commit
+   * wait holds the later statements, too.
+   */
+  async run(input: Input<T>, values?: Values<T>, options = NO_OPTIONS): Promise<T['result']> {
+    const entry = needsEntry(options) && this.statements.beginEntry(this.#options.scope(), this.statements.textOf(input))
+    if (entry) return await entry.endAfter(this.run(input, values, withEntry(options, entry)))
+
+    let done: StatementResult<T['result']>
+    try {
+      const endsTransaction = () => this.inTransaction && this.#factsOf(input).kind === 'end'
+      done = await this.enqueue(() => this.#runCancellable(input, values, options), endsTransaction)
+    } catch (error) {
+      throw this.failed(error)
+    }
+
+    const acknowledged = done.acknowledge?.(options.signal)
+    if (acknowledged !== undefined) options.logEntry?.noteHeld()
+    if (acknowledged !== undefined) await acknowledged
+    return done.result
+  }
+
+  /** Releases the client, and its connection when all statements have ended. With `discard`, that is closed at once. */
+  releaseClient(discard = false): void {
+    this.#release = discard ? 'discarded' : 'released'
+    if (this.queue.isEmpty) {
+      this.#finishRelease()
+      return
+    }
+
+    if (discard) {
+      this.queue.abort()
+      this.heldConnection?.cut()
+    }
+    this.queue.finally(() => this.#finishRelease())
+  }
+
+  /** Puts rows into the session cache (the user's own recent values) if a transaction is open, and commits. */
+  keepWhenCommitted(session: Session, key: string, value: KeptValue): void {
+    if (this.inTransaction) this.#connection.transaction.putWhenCommitted(session, key, value)
+  }
+
+  /** Takes a connection, and enters the state for it. `plain`: the transaction that begins there, if it lacks READ ONLY. */
+  async holdConnection(scope: Scope, options: HoldOptions = NO_OPTIONS, plain?: PlainTransaction<T>): Promise<C> {
+    let connection: C
+    try {
+      connection = await this.queue.waitFor(wait =>
+        this.connectFor(scope, this.withBookmark(scope, copyWith(options, { signal: options.signal ?? wait }))),
+      )
+    } catch (error) {
+      this.#connectError = error
+      throw error
+    }
+
+    options.logEntry?.noteOutcome(connection.transaction.reads.outcome)
+    const preparing = this.#keep(connection, this.#firstStateOn(connection, plain))
+    if (preparing !== undefined) await preparing
+    return connection
+  }
+
+  /** Keeps `primary`, which has taken over the transaction, in place of the replica's connection. The caller releases that. */
+  moveTo(primary: C, plain: PlainTransaction<T> | undefined): Promise<void> | undefined {
+    this.onHold(undefined)
+    return this.#keep(primary, stateOnPrimary(this, primary, plain))
+  }
+
+  releaseConnection(): void {
+    const { heldConnection } = this
+    if (heldConnection === undefined) return
+
+    this.heldConnection = undefined
+    this.state = new Unconnected(this)
+    this.onHold(undefined)
+    heldConnection.release(this.isDiscarded)
+  }
+
+  /** See {@link SqlCheckoutOptions.onConnectFailed}. */
+  connectFailed(): void {
+    this.stopCounting()
+    this.#options.onConnectFailed?.()
+  }
+
+  /** With commit wait, a client's reads never go backwards, whichever sessions they belong to. */
+  withBookmark<O extends StatementOptions>(scope: Scope, options: O): O {
+    const session = sessionOf(scope)
+    if ((session?.guarantee ?? scope) !== 'commit-wait' || this.isOnPrimary) return options
+
+    const bookmark = session?.bookmark ?? this.#bookmark ?? new Bookmark()
+    if (this.#bookmark !== undefined) bookmark.include(this.#bookmark)
+    this.#bookmark = bookmark
+    if (this.heldConnection !== undefined) this.heldConnection.transaction.bookmark = bookmark
+    return copyWith(options, { bookmark })
+  }
+
+  /** Runs a statement of a client without a connection, if it needs none for good. `undefined`: it needs one. */
+  runWithoutConnection(statement: ClientStatement<T>): Promise<T['result']> | undefined {
+    const { scope, input, values, classified, options } = statement
+    if (!runsAnywhere(classified)) return undefined
+
+    return this.queue.untilAborted(wait => this.statements.run(scope, input, values, this.optionsForRead(options, wait)))
+  }
+
+  /** Runs a single read outside a transaction, on the primary's connection that the client keeps. */
+  readPinned(statement: ClientStatement<T>): Promise<T['result']> {
+    return this.#connection.read(statement)
+  }
+
+  /** For a statement that has failed: runs it once more if {@link mayBeginAgain} allows that, and otherwise throws `error`. */
+  beginAgain({ input, values, classified, options, isRetry }: ClientStatement<T>, error: unknown): Running<T> {
+    if (isRetry || classified.statement.transactionAfter !== 'open' || !this.mayBeginAgain(error)) throw error
+
+    this.releaseConnection()
+    return this.runNow(input, values, options, true)
+  }
+
+  /** Whether the statement that the driver has just been given is never sent again. A single read may be, even when pinned. */
+  protected isSentOnce(input: Input<T>): boolean {
+    return this.state instanceof Pinned && (this.inTransaction || this.#factsOf(input).kind === 'write')
+  }
+
+  /** Whether a BEGIN has failed only because its connection leads to another server now. */
+  protected mayBeginAgain(_error: unknown): boolean {
+    return false
+  }
+
+  /** Returns the error that the application gets for a failed statement. */
+  protected failed(error: unknown): unknown {
+    return error
+  }
+
+  protected enqueue<R>(job: () => Promise<R>, alwaysRuns?: () => boolean): Promise<R> {
+    if (isListener()) return asPoolWork(this.statements, () => this.enqueue(job, alwaysRuns))
+
+    return this.isReleased
+      ? Promise.reject(new Error('Client was released and is not queryable'))
+      : this.queue.run(job, alwaysRuns)
+  }
+
+  protected readyFor(scope: Scope, text: string | undefined, options?: StatementOptions): Promise<void> | undefined {
+    const onPrimary = this.heldConnection?.onPrimary
+    if (!onPrimary) return this.statements.readyFor(scope, text, options, onPrimary === false)
+
+    // Nothing is left to route, but the session's write policy could fail a read that is not known to be one.
+    const writePolicy = options?.writePolicy ?? sessionOf(scope)?.writePolicy
+    const hasPolicy = writePolicy !== undefined && writePolicy !== COMMITTED
+    // On the primary pool, such a read would also give the session a token.
+    const routedAs = options !== undefined && options.side === 'primary' ? scope : 'primary'
+    return this.statements.readyFor(routedAs, text, hasPolicy ? { ...options, writePolicy } : options)
+  }
+
+  /** Runs the statement at the head of the client's queue. It may also throw. `isRetry`: see {@link beginAgain}. */
+  protected runNow(input: Input<T>, values: Values<T>, own: StatementOptions, isRetry = false): Running<T> {
+    const text = this.statements.textOf(input)
+    const scope = this.#options.scope(text)
+    const options = withSide(this.#options.side, scope, this.#optionsFor(scope, text, own))
+
+    const classifyAndRun = () => {
+      this.queue.throwIfAborted()
+      const classified = this.statements.classify(text, options, this.heldConnection?.transaction.kept)
+      this.#refuseWrite(classified, text, options)
+      return this.state.run({ input, values, classified, scope, options, isRetry })
+    }
+
+    const ready = this.#whenReady(scope, text, options)
+    return ready === undefined ? classifyAndRun() : ready.then(classifyAndRun)
+  }
+
+  /** Lends `work` a connection for a cursor or a stream. Call it within {@link enqueue}. */
+  protected async stream(text: string | undefined, work: StreamWork<T, C>): Promise<unknown> {
+    const scope = this.#options.scope(text)
+    const entry = needsEntry(NO_OPTIONS) ? this.statements.beginEntry(scope, text) : undefined
+    if (entry === undefined) return await this.#stream(scope, text, NO_OPTIONS, work)
+
+    const noteFailure = (error: unknown) => {
+      entry.hasFailed = error !== undefined
+      return error
+    }
+    return await entry.endAfter(this.#stream(scope, text, withEntry(NO_OPTIONS, entry), work).then(noteFailure))
+  }
+
+  async #stream(scope: Scope, text: string | undefined, own: StatementOptions, work: StreamWork<T, C>): Promise<unknown> {
+    try {
+      const options = withSide(this.#options.side, scope, this.#optionsFor(scope, text, own))
+      const ready = this.#whenReady(scope, text, options)
+      if (ready !== undefined) await ready
+      this.#refuseWrite(this.statements.classify(text), text, options)
+      return await runStream(this, { scope, text, options }, work)
+    } catch (error) {
+      return await this.#fail(text ?? '', NO_OPTIONS, error)
+    }
+  }
+
+  async #runCancellable(input: Input<T>, values: Values<T>, options: StatementOptions): Running<T> {
+    try {
+      return await this.runNow(input, values, options)
+    } catch (error) {
+      return await this.#fail(input, options, error)
+    }
+  }
+
+  /**
+   * Rejects with the error of the statement at the head of the queue. A cancel request or a signal may have ended it before it
+   * was sent. The application cannot tell, so its transaction must fail as it would on the server, or the rest would commit.
+   */
+  async #fail(input: Input<T>, { signal }: StatementOptions, error: unknown): Promise<never> {
+    if (this.#failsWaiting(input, error)) this.queue.failWaiting(error)
+
+    if (this.queue.isCancelled || signal?.aborted) {
+      await this.heldConnection?.abort()
+      if (this.heldConnection?.isNeeded === false) this.releaseConnection()
+    }
+    throw error
+  }
+
+  /** Whether the statements behind this failed one must fail with it: see `StatementQueue.failWaiting`. */
+  #failsWaiting(input: Input<T>, error: unknown): boolean {
+    if (this.heldConnection !== undefined || !this.queue.hasWaiting) return false
+
+    const { kind, transactionAfter, leavesState } = this.#factsOf(input)
+    if (transactionAfter === 'open') return true
+    // On a server, a cancel request ends only one statement, but it never finds a SET waiting.
+    return this.queue.isCancelled ? kind === 'session' || leavesState : error === this.#connectError
+  }
+
+  /** Adds the options of `db.withOptions()`. Call it at the statement's turn, which runs in the async context of its caller. */
+  #optionsFor(scope: Scope, text: string | undefined, own: StatementOptions): StatementOptions {
+    const call = callFor(scope)
+    if (call === undefined && this.#begunIn === undefined) return own
+
+    if (!this.inTransaction) {
+      this.#begunIn = call
+      return call?.addTo(own) ?? own
+    }
+
+    const { kind } = this.statements.classify(text).statement
+    const routed = this.#connection.transaction.reads.outcome
+    return optionsInTransaction(own, { kind, call, begunIn: this.#begunIn, routed }, this.statements.executor.log)
+  }
+
+  /** A MySQL replica lets a client fill its own temporary tables, and the text does not tell those from other tables. */
+  #refuseWrite(classified: T['classified'], text: string | undefined, options: StatementOptions): void {
+    const refusal = this.#hasTemporaryTable ? undefined : refusalOf(classified, text, options)
+    if (refusal !== undefined) throw refusal
+
+    this.#hasTemporaryTable ||= classified.statement.hasTemporaryDdl === true
+  }
+
+  #finishRelease(): void {
+    this.releaseConnection()
+    this.stopCounting()
+  }
+
+  #factsOf(input: Input<T>): SqlStatement {
+    return this.statements.classify(this.statements.textOf(input)).statement
+  }
+
+  /** Waits for the acknowledgement of the previous commit, and for the database. `undefined`: there is nothing to wait for. */
+  #whenReady(scope: Scope, text: string | undefined, options: StatementOptions): Promise<void> | undefined {
+    const held = this.heldConnection?.transaction.held
+    const ready = held === undefined ? this.readyFor(scope, text, options) : held.then(() => this.readyFor(scope, text, options))
+    return ready && this.queue.waitFor(wait => untilAborted(ready, options.signal ?? wait))
+  }
+
+  #firstStateOn(connection: C, plain: PlainTransaction<T> | undefined): ClientState<T> {
+    if (!connection.onPrimary) return new OnReplica(this, connection, plain)
+
+    const waitsForFailover = this.statements.executor.failover.limitMs > 0
+    return waitsForFailover ? new Untouched(this, connection, plain) : stateOnPrimary(this, connection, plain)
+  }
+
+  #keep(connection: C, state: ClientState<T>): Promise<void> | undefined {
+    this.heldConnection = connection
+    this.state = state
+
+    const preparing = this.onHold(connection)
+    if (this.isDiscarded) connection.cut()
+    return preparing
+  }
+
+  /** The connection that the client holds, for steps that run only while it has one. */
+  get #connection(): C {
+    if (this.heldConnection === undefined) throw new Error('Client holds no connection')
+    return this.heldConnection
+  }
+}

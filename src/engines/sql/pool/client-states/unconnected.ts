@@ -1,0 +1,76 @@
+import { NotReadyError } from '../../../../core/routing/degrade.js'
+import { NotServedError } from '../../../../core/routing/not-served-error.js'
+import { copyWith } from '../../../../core/support/copy-with.js'
+import { runsAnywhere } from '../../statement/classified.js'
+import type { SqlTypes } from '../../statement/sql-types.js'
+import type { ClientStatement } from '../held-connection.js'
+import { PlainTransaction, requestsPrimary } from '../plain-transaction.js'
+import type { Client, ClientState, Running, StreamStatement } from './client-state.js'
+
+/** The client holds no connection. A read that runs anywhere is routed like `pool.query`, and any other statement connects. */
+export class Unconnected<T extends SqlTypes> implements ClientState<T> {
+  readonly outlivesConnection = false
+  readonly #client: Client<T>
+
+  constructor(client: Client<T>) {
+    this.#client = client
+  }
+
+  run(given: ClientStatement<T>): Running<T> {
+    const statement = withBookmark(this.#client, given)
+    const reading = this.#client.runWithoutConnection(statement)
+    return reading === undefined ? this.send(statement) : reading.then(result => ({ result }))
+  }
+
+  async send(statement: ClientStatement<T>): Running<T> {
+    const client = this.#client
+    try {
+      await holdConnectionFor(client, statement)
+    } catch (error) {
+      client.connectFailed()
+      throw error
+    }
+
+    client.queue.throwIfAborted()
+    return await client.state.send(statement)
+  }
+
+  async prepareStream(statement: StreamStatement<T>): Promise<void> {
+    const client = this.#client
+    const { classified, scope, options } = statement()
+    if (runsAnywhere(classified) && classified.standby && options.side !== 'primary') {
+      const scopes = options.scope === undefined ? undefined : client.statements.scopesOf(classified, options)
+      await client.holdConnection(scope, { ...options, scopes, readOnly: true, on: classified.statement.hint })
+    }
+
+    // On this connection a name may mean another object than expected.
+    if (client.heldConnection?.takes(statement().classified) === true) return
+    client.releaseConnection()
+    await client.holdConnection(scope)
+  }
+}
+
+/** Takes the connection for a client's first statement that needs one. No ladder refuses a `plain` transaction the primary. */
+export function holdConnectionFor<T extends SqlTypes>(
+  client: Client<T>,
+  statement: ClientStatement<T>,
+  plain = PlainTransaction.of(statement, client.statements.deferralFor(statement.options)),
+): Promise<unknown> {
+  const { scope, options, classified } = statement
+  const { kind, hint } = classified.statement
+  const readOnly = plain?.isDeferred || (kind === 'begin' && classified.statement.readOnly && !requestsPrimary(statement))
+  // The options of `session.transaction()` may say `readOnly` although its isolation level needs the primary.
+  if (!readOnly) return client.holdConnection(scope, copyWith(options, { readOnly }), plain)
+
+  return client.holdConnection(scope, copyWith(options, { on: options.on ?? hint, readOnly }), plain).catch(error => {
+    const isRefusedByLadder = error instanceof NotServedError || error instanceof NotReadyError
+    if (plain === undefined || !isRefusedByLadder) throw error
+    return client.holdConnection(scope, options, plain)
+  })
+}
+
+/** Adds the client's bookmark to a statement that may run on a replica. */
+export function withBookmark<T extends SqlTypes>(client: Client<T>, statement: ClientStatement<T>): ClientStatement<T> {
+  const options = client.withBookmark(statement.scope, statement.options)
+  return options === statement.options ? statement : { ...statement, options }
+}

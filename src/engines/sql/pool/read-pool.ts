@@ -1,0 +1,46 @@
+/** How an adapter tells the engines about an ORM's read pool. `core/fairness/pool-shares.ts` explains why they must know. */
+import type { Share } from '../../../core/fairness/pool-shares.js'
+
+/** A pool option: the database replaces both a write pool and a read pool. */
+export const REPLACES_READ_POOL = Symbol('replaces a read pool')
+
+/** An argument would not do, because an application's patch of `connect()` or `getConnection()` may drop it. */
+let readingFrom: object | undefined
+
+/** For a routed pool that stands in for both of an ORM's pools: what `checkOut` takes from it counts for the read pool. */
+export function checkOutToRead<T>(pool: object, checkOut: () => T): T {
+  const outer = readingFrom
+  readingFrom = pool
+  try {
+    return checkOut()
+  } finally {
+    readingFrom = outer
+  }
+}
+
+/** `own` is the share that the pool was created with. A checkout must call this before its first `await`. */
+export function shareOf(pool: object, own: Share = 'write'): Share {
+  return pool === readingFrom ? 'read' : own
+}
+
+interface Client {
+  readonly inTransaction: boolean
+  readonly isReleased: boolean
+}
+
+/**
+ * The clients of a pool of size 1, whose callers run in order. A caller need not wait for a transaction from the ORM's other pool,
+ * because that transaction may be waiting for the caller.
+ */
+export class OrderedClients {
+  readonly #shares = new Map<Client, Share>()
+
+  add(client: Client, share: Share): void {
+    this.#shares.set(client, share)
+  }
+
+  mayOvertake(share: Share): boolean {
+    for (const client of this.#shares.keys()) if (client.isReleased) this.#shares.delete(client)
+    return [...this.#shares].some(([client, own]) => own !== share && client.inTransaction)
+  }
+}

@@ -1,0 +1,30 @@
+/**
+ * Counts the load that `db.replica.pool` adds to the primary beyond its plain reads. A CALL, or a text with SET before its SELECT,
+ * may write as far as Tidemark can tell, so it gets no read's outcome. But it ran on a replica before, and the primary needs
+ * capacity for it.
+ */
+import type { Cluster } from '../../../core/cluster/cluster.js'
+import type { PrimaryStatements } from '../../../core/events/primary-statements.js'
+import { countPrimaryRead } from '../../../core/read/read-on-primary.js'
+import type { StatementOptions } from '../options/query-options.js'
+import type { SqlClassified, SqlStatement } from '../statement/classified.js'
+
+interface Counters {
+  readonly executor: { readonly cluster: Cluster }
+  readonly reasons: PrimaryStatements
+}
+
+interface Sent {
+  readonly classified: SqlClassified & { readonly statement: SqlStatement & { readonly declaresCursor?: boolean } }
+  readonly options: StatementOptions
+}
+
+/** Call it when a statement has succeeded on the primary. A statement of the kind `read` is counted with its outcome instead. */
+export function countIfMoved({ executor, reasons }: Counters, { classified, options }: Sent, text: string | undefined): void {
+  const { cluster } = executor
+  if (options.side !== 'replica' || cluster.primary === undefined) return
+
+  const { kind, declaresCursor, writesNothing } = classified.statement
+  const mayRead = declaresCursor || ((kind === 'write' || kind === 'unknown') && !writesNothing)
+  if (mayRead) countPrimaryRead(cluster, cluster.primary, 'primary-only', text, reasons)
+}

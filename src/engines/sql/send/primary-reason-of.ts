@@ -1,0 +1,24 @@
+/** Tells why the library sends a read, or a transaction, to the primary without trying a replica. */
+
+import type { PrimaryReason } from '../../../core/events/primary-reason.js'
+import type { Scope } from '../../../core/execution/execution-context.js'
+import type { StatementOptions } from '../options/query-options.js'
+import type { SqlClassified } from '../statement/classified.js'
+
+interface Sent {
+  readonly classified: SqlClassified
+  readonly scope: Scope
+  readonly options: StatementOptions
+}
+
+/** `isPinned`: the statement's client keeps a connection. `text` is needed only for a BEGIN. */
+export function primaryReasonOf({ classified, scope, options }: Sent, isPinned: boolean, text = ''): PrimaryReason {
+  const { kind, readOnly, hint, isSkimmed } = classified.statement
+  if (options.side === 'primary') return 'primary-pool'
+  if (kind === 'begin' && !readOnly) return /\bonly\b/i.test(text) && /\bserializable\b/i.test(text) ? 'isolation' : 'transaction'
+  if (options.on === 'primary' || hint === 'primary') return 'requested'
+  if (scope === 'primary') return 'no-session'
+  if (isSkimmed) return 'not-understood'
+  if (kind === 'read' && !classified.standby) return classified.isPending ? 'catalog-pending' : 'primary-only'
+  return isPinned ? 'connection-state' : 'no-replica'
+}

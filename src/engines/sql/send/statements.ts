@@ -1,0 +1,367 @@
+/** Runs single statements: decides whether each is a read or a write, and hands it to the executor. */
+
+import type { Executor } from '../../../core/database/executor.js'
+import { publish } from '../../../core/events/events.js'
+import type { Outcome } from '../../../core/events/outcome.js'
+import type { PrimaryReason } from '../../../core/events/primary-reason.js'
+import { listedText, PrimaryStatements } from '../../../core/events/primary-statements.js'
+import { LoggedStatement } from '../../../core/events/statement-log.js'
+import { NoPrimaryError } from '../../../core/execution/errors.js'
+import type { NodeLease, ReadScope, Scope } from '../../../core/execution/execution-context.js'
+import type { Node } from '../../../core/node/node.js'
+import type { OwnValue } from '../../../core/read/own-values.js'
+import type { SendRead } from '../../../core/read/reads.js'
+import { readSoonest } from '../../../core/regions/read-soonest.js'
+import type { Session } from '../../../core/session/session.js'
+import { untilAborted } from '../../../core/support/until-aborted.js'
+import { type ScopeId, scopeIds } from '../../../core/token/scope.js'
+import type { SendWrite, WriteOptions } from '../../../core/write/writes.js'
+import { asPoolWork, isListener } from '../connections/repeated-set-up.js'
+import { needsEntry, originOf, withEntry } from '../options/logged-options.js'
+import { logLostOptIn } from '../options/options-call.js'
+import { shareOfStatement } from '../options/pool-options.js'
+import { NO_OPTIONS, type StatementOptions } from '../options/query-options.js'
+import type { Classifier } from '../statement/classified.js'
+import { consequencesOf } from '../statement/consequences.js'
+import { logLongRead } from '../statement/skim.js'
+import type { Input, NodeOf, SqlTypes, Values } from '../statement/sql-types.js'
+import { BeginDeferral } from './begin-deferral.js'
+import { DryRunRefusals } from './dry-run-refusals.js'
+import { countIfMoved } from './moved-reads.js'
+import { OpenWork } from './open-work.js'
+import type { Opening } from './opening.js'
+import { primaryReasonOf } from './primary-reason-of.js'
+import { refusalOf } from './refusals.js'
+
+/** Thrown by an engine when a replica cannot run a read, so that the primary runs it. */
+export class PrimaryNeeded {
+  /** `needs-primary`: the statement is not a read after all. `behind`: it is a read, but the replica may lack a migration. */
+  readonly reason: 'needs-primary' | 'behind'
+  /** The replica that refused the read, and its error. */
+  readonly refusal: { readonly node: string; readonly cause: unknown } | undefined
+  constructor(reason: PrimaryNeeded['reason'], refusal?: PrimaryNeeded['refusal']) {
+    this.reason = reason
+    this.refusal = refusal
+  }
+}
+
+/** A statement that Tidemark is about to send, and what it knows of the statement. */
+export interface PendingStatement<T extends SqlTypes> {
+  readonly input: Input<T>
+  readonly values: Values<T>
+  readonly text: string | undefined
+  readonly classified: T['classified']
+  readonly options: StatementOptions
+  /** The caller's own connection to the primary, if it has one. */
+  readonly on?: NodeLease<T['lease']> | undefined
+  /** For the engine: when the statement was sent for the first time. */
+  firstSentAt: number | undefined
+}
+
+export type WriteOptionsOf<T extends SqlTypes> = WriteOptions<T['result'], T['lease']>
+
+export interface Writer<T extends SqlTypes> {
+  readonly options: WriteOptionsOf<T>
+  readonly send: SendWrite<T['lease'], T['result']>
+  /** Gets the error of the statement, and may run it again. Default: the caller gets the error. */
+  readonly recover?: ((error: unknown) => Promise<T['result']>) | undefined
+}
+
+export interface SqlStatementsOptions<T extends SqlTypes> {
+  readonly executor: Executor<T['lease'], NodeOf<T>>
+  readonly opening: Opening
+  /** Whether only reads of the same tables need a server that has applied a write (`scopes: 'tables'`). */
+  readonly tableScopes: boolean
+}
+
+export abstract class SqlStatements<T extends SqlTypes> {
+  readonly executor: Executor<T['lease'], NodeOf<T>>
+  abstract readonly classifier: Classifier<T['classified']>
+  /** The most frequent reads on the primary. */
+  readonly reasons = new PrimaryStatements(text => this.withoutValues(text))
+  /** @internal Set with the option `deferBegin`. */
+  deferral: BeginDeferral | undefined
+  /** @internal */
+  readonly dryRunRefusals: DryRunRefusals
+  /** @internal The servers' pools know only the clients that hold a connection, but one that has only read may be about to write. */
+  readonly openCheckouts = new OpenWork()
+  /** @internal From the call of `close()` on, pools and sessions refuse new work, which would be cut off at the time limit. */
+  isClosing = false
+  protected readonly opening: Opening
+  readonly #tableScopes: boolean
+  /** It logs nothing, because a function that moves a read pool's transaction is no sign of a write. */
+  readonly #deferralOfReplicaPool = new BeginDeferral({
+    defaultIsolation: () => this.defaultIsolation,
+    withoutValues: () => undefined,
+    warn() {},
+  })
+
+  constructor({ executor, opening, tableScopes }: SqlStatementsOptions<T>) {
+    this.executor = executor
+    this.opening = opening
+    this.#tableScopes = tableScopes
+    this.dryRunRefusals = new DryRunRefusals({
+      defaultIsolation: () => this.defaultIsolation,
+      withoutValues: text => this.withoutValues(text),
+      log: executor.log,
+    })
+  }
+
+  /** The SQL text of a statement. `undefined`: it has none. */
+  abstract textOf(input: Input<T>): string | undefined
+
+  /** @internal The error of the driver's pool after its `end()`. */
+  abstract closedError(): Error
+
+  /** The text without strings and numbers. `undefined`: it is not clear where they end. */
+  protected abstract withoutValues(text: string): string | undefined
+
+  /** Lets the session cache read and make the driver's results. */
+  protected abstract ownRows(key: string): OwnValue<T['result']>
+
+  /** Returns the function that sends a read. That rejects with {@link PrimaryNeeded} if a replica refuses, or {@link mayRead} does. */
+  protected abstract readerOf(scope: ReadScope, statement: PendingStatement<T>): SendRead<T['lease'], T['result']>
+
+  /** Says how to send a statement to the primary. */
+  protected abstract writerOf(scope: Scope, statement: PendingStatement<T>, options: WriteOptionsOf<T>): Writer<T>
+
+  /**
+   * Resolves when Tidemark knows the servers well enough to send a statement. `undefined`: it does now. An engine may
+   * also wait for its catalog here. `onReplica`: the statement's client is bound to a replica.
+   */
+  readyFor(scope: Scope, text?: string, options = NO_OPTIONS, _onReplica = false): Promise<void> | undefined {
+    return this.opening.isPending ? this.opening.readyFor(scope)?.then(() => this.readyFor(scope, text, options)) : undefined
+  }
+
+  /** Decides whether a statement may run on a replica. The option `on` overrides that. `lease`: its connection, if known. */
+  classify(text: string | undefined, options?: StatementOptions, lease?: T['lease']): T['classified'] {
+    const classified = this.classifyOn(text, lease)
+    if (options?.on === undefined || (options.on === 'replica') === classified.standby) return classified
+    const standby = options.on === 'replica' && !this.classifier.writesElsewhere?.(text)
+    return { ...classified, standby, forced: standby }
+  }
+
+  /** @internal What lets a plain transaction with these options begin on a replica. */
+  deferralFor(options: StatementOptions): BeginDeferral | undefined {
+    return options.side === 'replica' ? this.#deferralOfReplicaPool : this.deferral
+  }
+
+  /** Runs one statement outside a transaction. `on`: the caller's own connection to the primary, if it has one. */
+  run(scope: Scope, input: Input<T>, values: Values<T>, options = NO_OPTIONS, on?: NodeLease<T['lease']>): Promise<T['result']> {
+    if (isListener()) return asPoolWork(this, () => this.run(scope, input, values, options, on))
+
+    const text = this.textOf(input)
+    const entry = needsEntry(options) ? this.beginEntry(scope, text) : undefined
+    if (entry !== undefined) return entry.endAfter(this.run(scope, input, values, withEntry(options, entry), on))
+
+    const ready = this.readyFor(scope, on === undefined ? text : undefined, options)
+    if (ready === undefined) return this.#route(scope, input, values, text, options, on)
+    return untilAborted(ready, options.signal).then(() => this.#route(scope, input, values, text, options, on))
+  }
+
+  /**
+   * The scopes (names of data) that a statement reads or writes. `undefined`: everything. A write records its
+   * position for each of its scopes. A read needs the positions of its own scopes.
+   *
+   * With `scopes: 'tables'`, a scope that the application gives is a part of the statement's tables. Two such parts
+   * are independent. A statement without a given scope may touch any part of its tables. So there are two scopes for
+   * a table T:
+   *
+   * - A write with a scope records its position for this scope and for "T in part". Reads with another scope ignore
+   *   that position. Reads without a scope need it.
+   * - A write without a scope records its position for T. All reads of T need it.
+   */
+  scopesOf({ scopes, statement }: T['classified'], { scope }: StatementOptions): readonly ScopeId[] | undefined {
+    const own = scopeIds(scope)
+    if (!this.#tableScopes) return own
+    if (scopes === undefined || scopes.length === 0) return undefined
+    const inPart = scopes.map(table => `${table} in part`)
+    if (statement.kind === 'read') return own === undefined ? scopeIds([...scopes, ...inPart]) : [...own, ...scopeIds(scopes)!]
+    return own === undefined ? scopeIds(scopes) : [...own, ...scopeIds(inPart)!]
+  }
+
+  /** @internal Begins a statement's entry in the log of `NODE_DEBUG`. Tidemark's own sessions get none. */
+  beginEntry(scope: Scope, text: string | undefined): LoggedStatement | undefined {
+    const session = typeof scope === 'object' ? scope : undefined
+    if (session?.quiet) return undefined
+
+    const listed = listedText(text, each => this.withoutValues(each))
+    return new LoggedStatement(this.executor.clock, session && originOf(session), listed)
+  }
+
+  /** To be called when a read has been served. Enters it into {@link reasons} if the primary has answered. */
+  noteServed(scope: Scope, text: string | undefined, { reason }: Outcome): void {
+    // The primary pool's reads would crowd out those that Tidemark has moved.
+    const isListed = reason !== undefined && reason !== 'primary-pool'
+    if (isListed && !(typeof scope === 'object' && scope.quiet)) this.reasons.add(text, reason)
+    if (reason === 'may-write') logLostOptIn(scope, this.executor.log)
+    if (reason === 'not-understood') logLongRead(this.executor)
+  }
+
+  /**
+   * Whether the statement is a read that reaches no code which could write, so that it may run twice. Never rejects.
+   * `sentAt`: the time on the executor's clock, if it has been sent already.
+   */
+  abstract isPlainRead(classified: T['classified'], sentAt?: number): boolean | Promise<boolean>
+
+  /** Whether the error proves that no part of the statement has run: see `Sent.isRefused`. */
+  abstract isRefusal(error: unknown, classified: T['classified'], input: Input<T>): boolean
+
+  /** The primary's default isolation level, in lower case. `undefined`: not known. */
+  protected get defaultIsolation(): string | undefined {
+    return undefined
+  }
+
+  /** Judges a text. For engines where that depends on the connection. */
+  protected classifyOn(text: string | undefined, _lease: T['lease'] | undefined): T['classified'] {
+    return this.classifier.classify(text)
+  }
+
+  /** Returns the error that the application gets for a failed read. */
+  protected failed(error: unknown): unknown {
+    return error
+  }
+
+  /** Whether a statement may be sent to this node as a read. A forced one could write on the primary. */
+  protected mayRead({ standby, forced }: T['classified'], node: Node): boolean {
+    return standby && !(forced && node === this.executor.cluster.primary)
+  }
+
+  /** Carries out a statement that no server can. Resolves to a statement that gives its result. `undefined`: any other. */
+  protected intercept(_input: Input<T>, _values: Values<T>): Promise<Input<T>> | undefined {
+    return undefined
+  }
+
+  protected write(scope: Scope, statement: PendingStatement<T>, given: WriteOptionsOf<T>): Promise<T['result']> {
+    const { options, send, recover } = this.writerOf(scope, statement, given)
+    const sent = this.executor.write(scope, options, statement.options.logEntry?.watch(send) ?? send)
+    return recover === undefined ? sent : sent.catch(recover)
+  }
+
+  #route(
+    scope: Scope,
+    input: Input<T>,
+    values: Values<T>,
+    text: string | undefined,
+    options: StatementOptions,
+    on: NodeLease<T['lease']> | undefined,
+  ): Promise<T['result']> {
+    const intercepted = this.intercept(input, values)
+    if (intercepted !== undefined) return intercepted.then(answer => this.run(scope, answer, undefined, options, on))
+    const classified = this.classify(text, options)
+    const refusal = refusalOf(classified, text, options)
+    if (refusal !== undefined) return Promise.reject(refusal)
+
+    const statement = { input, values, text, classified, options, on, firstSentAt: undefined }
+    const needsPrimary = on !== undefined || scope === 'primary' || options.side === 'primary'
+    const isRead = classified.standby && !needsPrimary && !this.opening.isPending
+    if (!isRead) return this.#onPrimary(scope, statement)
+    // It might write after all, and would do so in each region.
+    const elsewhere = classified.forced ? undefined : this.executor.regionsFor(scope, options)
+    if (elsewhere === undefined) return this.#read(scope, statement)
+    // The other region's session has no request, so it needs no opt-in.
+    const there = (own: Session, signal: AbortSignal) =>
+      (own as Querying).readForOtherRegion(input, values, { ...options, guarantee: undefined, signal })
+    const here = (own: Session, signal: AbortSignal) => this.#read(own, { ...statement, options: { ...options, signal } })
+    const { context } = this.executor
+    const onServed = options.logEntry?.noteOutcome
+    return readSoonest({ session: scope as Querying, options, signal: options.signal, context, elsewhere, here, there, onServed })
+  }
+
+  /**
+   * Runs on the primary a statement that replicas could not run. It runs once. If it is not a read after all, it
+   * counts as a write.
+   */
+  protected async moveToPrimary(scope: Scope, statement: PendingStatement<T>, needed: PrimaryNeeded): Promise<T['result']> {
+    const { reason, refusal } = needed
+    const { classified, text } = statement
+    const moved =
+      reason === 'behind' ? statement : { ...statement, classified: { ...classified, onlyReads: false, scopes: undefined } }
+    // Without a refusal, the ladder has chosen the primary for a read that was forced to a replica.
+    const why = reason === 'behind' || (refusal === undefined && classified.forced) ? 'behind' : 'primary-only'
+    const result = await this.#onPrimary(scope, moved, refusal && reason, why).catch(error => {
+      // Without a primary, the replica's error is the best answer.
+      const isUnanswered = error instanceof NoPrimaryError || this.executor.rerouteReasonOf(error, false) !== undefined
+      throw refusal !== undefined && reason === 'behind' && isUnanswered ? refusal.cause : error
+    })
+    if (refusal === undefined) return result
+    // Only after the primary has run it. If the primary refuses it too, the fault is in the caller's values, and says
+    // nothing of the text.
+    const db = this.executor.cluster.name
+    publish('tidemark:reroute', () => ({ db, ...refusal, reason: reason === 'behind' ? 'not-caught-up' : reason }))
+    if (reason === 'needs-primary' && text !== undefined) this.classifier.rememberPrimary(text)
+    return result
+  }
+
+  #read(scope: ReadScope, statement: PendingStatement<T>): Promise<T['result']> {
+    const { text, classified, options } = statement
+    const read = {
+      guarantee: options.guarantee,
+      ladder: options.ladder,
+      on: options.on ?? classified.statement.hint,
+      side: options.side,
+      bookmark: options.bookmark,
+      isStream: isStream(statement.input),
+      signal: options.signal ?? options.waitSignal,
+      scopes: this.scopesOf(classified, options),
+      tables: () => this.classifier.classify(text).scopes,
+      own: options.cache === undefined ? undefined : this.ownRows(options.cache),
+      onServed: (outcome: Outcome) => this.#onServed(scope, statement, outcome),
+    }
+    const send = this.readerOf(scope, statement)
+    return this.executor.read(scope, read, options.logEntry?.watch(send) ?? send).catch(error => {
+      if (error instanceof PrimaryNeeded) return this.moveToPrimary(scope, statement, error)
+      throw this.failed(error)
+    })
+  }
+
+  #onServed(scope: Scope, { text, options }: PendingStatement<T>, outcome: Outcome): void {
+    this.noteServed(scope, text, outcome)
+    options.logEntry?.noteOutcome(outcome)
+  }
+
+  #onPrimary(
+    scope: Scope,
+    statement: PendingStatement<T>,
+    fallback?: PrimaryNeeded['reason'],
+    reason?: PrimaryReason,
+  ): Promise<T['result']> {
+    const { classified, options, on } = statement
+    const isRead = classified.statement.kind === 'read'
+    const sent = this.write(scope, statement, {
+      on,
+      share: shareOfStatement(classified, options),
+      signal: options.signal ?? options.waitSignal,
+      writePolicy: options.writePolicy,
+      bookmark: options.bookmark,
+      isStream: isStream(statement.input),
+      // The caller declared this statement a read, but a replica refused it. So we do not know which tables it writes.
+      scopes: fallback === 'needs-primary' ? undefined : this.scopesOf(classified, options),
+      isRead,
+      guarantee: options.guarantee,
+      consequences: consequencesOf(classified, { path: 'single', fallback }),
+      fallback,
+      reason: isRead ? (reason ?? primaryReasonOf({ classified, scope, options }, on !== undefined)) : undefined,
+      onServed: isRead ? outcome => this.#onServed(scope, statement, outcome) : undefined,
+      onHeld: options.logEntry?.noteHeld,
+      own: options.cache === undefined ? undefined : this.ownRows(options.cache),
+    })
+    if (isRead || options.side !== 'replica') return sent
+
+    return sent.then(result => {
+      countIfMoved(this, statement, statement.text)
+      return result
+    })
+  }
+}
+
+/** Whether the application gets the rows of this input as they come, as with mysql2's events. */
+export function isStream(input: unknown): boolean {
+  return (input as { readonly isStream?: unknown } | undefined)?.isStream === true
+}
+
+/** A session of an SQL engine, here or in another region. */
+interface Querying extends Session {
+  readForOtherRegion(input: unknown, values: unknown, options: StatementOptions): Promise<unknown>
+  fork(): Querying
+}

@@ -1,0 +1,76 @@
+/** The facts about an SQL statement that decide where it runs. Each engine finds them in its own way, and may add more. */
+import type { StatementFacts } from '../../../core/transaction/transaction-steps.js'
+import type { TransactionModes } from './transaction-modes.js'
+
+/** The facts that depend on the text alone. */
+export interface SqlStatement extends StatementFacts {
+  /** The reason why the text is not a `read`. Empty for a read. */
+  readonly reason: string
+  /** Whether the text leaves state on its connection: a setting, a lock, a temporary table. True in doubt. */
+  readonly leavesState: boolean
+  /** Whether the text touches no row and takes no lock, so that it has no replica to wait for. Default false. */
+  readonly onlyChangesSession?: boolean
+  /** @internal Whether the text changes no data, although it may take a lock or leave state. Default false. */
+  readonly writesNothing?: boolean
+  /** @internal Whether the text itself writes, so that a read-only server refuses it. Code that it calls does not count. Default false. */
+  readonly writesByText?: boolean | undefined
+  /** Whether the text is too long to parse, so that its kind is only what `skim` has found. Default false. */
+  readonly isSkimmed?: boolean
+  /** Whether the text has more than one statement. */
+  readonly isMulti: boolean
+  /** Whether the text may change the schema. */
+  readonly changesCatalog: boolean
+  /** @internal Whether the text has DDL that is no migration, because its object is temporary. Default false. */
+  readonly hasTemporaryDdl?: boolean | undefined
+  /** Whether the text tells of the statement before it, and so must run on the same server. Default false. */
+  readonly looksBack?: boolean
+  /** What a BEGIN, or a SET TRANSACTION inside the transaction, declares. Only PostgreSQL has the latter, and sets this. */
+  readonly modes?: TransactionModes | undefined
+  /** The server that a comment in the text asks for: `tidemark: primary` or `tidemark: replica`. With both, `primary`. */
+  readonly hint: 'primary' | 'replica' | undefined
+}
+
+/** Everything that routing needs to know about a statement. */
+export interface SqlClassified {
+  readonly statement: SqlStatement
+  /** Whether it may run on a replica. */
+  readonly standby: boolean
+  /** Why the catalog keeps it from a replica, with the name of the object. Empty or `undefined`: it has no such reason. */
+  readonly reason?: string
+  /** The connection state that the statement may read or leave behind. `none`: it is the same on every connection. */
+  readonly state: string
+  /**
+   * Whether the statement certainly writes nothing, by its text and the catalog. What the application declares does not
+   * count here. Default false.
+   */
+  readonly onlyReads?: boolean
+  /**
+   * Whether the statement counts as a read for one reason alone: the application says so, by a hint or an option. On
+   * the primary, it could write.
+   */
+  readonly forced?: boolean
+  /** Whether the catalog has not told about the statement's names yet, or must be read again. Default false. */
+  readonly isPending?: boolean
+  /** The tables that the statement reads or writes. `undefined`: it may use any table. */
+  readonly scopes?: readonly string[] | undefined
+}
+
+/** Judges texts, and remembers its verdicts. */
+export interface Classifier<C extends SqlClassified> {
+  /** `undefined`: the statement has no text. Never throws. */
+  classify(text: string | undefined): C
+  /** A replica has refused this text, and the primary has run it. From now on it goes there at once. */
+  rememberPrimary(text: string): void
+  /** The schema may have changed. */
+  invalidate(): void
+  /** Whether a replica would not refuse this write. Then `on: 'replica'` does not count. Default: it would refuse. */
+  writesElsewhere?(text: string | undefined): boolean
+}
+
+/**
+ * Whether a read returns the same rows on every connection, and leaves nothing behind. Also true if the application
+ * says so, by the comment `tidemark: replica` or an option.
+ */
+export function runsAnywhere({ statement, standby, state }: SqlClassified): boolean {
+  return statement.kind === 'read' && (state === 'none' || standby)
+}
