@@ -93,6 +93,8 @@ const MAY_USE: Record<string, { readonly layers: readonly string[]; readonly pac
 }
 const DRIVERS = ['pg', 'mysql2']
 const ENGINE_ROOMS = ['statement', 'server', 'driver', 'connections', 'send', 'pool', 'tables', 'admin']
+/** The folders of `engines/sql`, from the ground up. Its `admin` and the files at its top may use all of them. */
+const SQL_FOLDERS = ['statement', 'options', 'connections', 'tables', 'send', 'pool']
 /** The build puts it into the package: `scripts/embed-files.mjs`. */
 const EMBEDDED = 'libpg-query'
 /** Only this folder may import everything. Nothing may import it. */
@@ -237,6 +239,18 @@ describe.each([
     const wrong = imports.filter(({ file, target }) => reached.has(file) && DRIVERS.includes(target))
     expect(wrong.map(({ file, target }) => `${file} imports ${target}`)).toEqual([])
   })
+})
+
+test('what the engines share is in folders, each of which uses only those before it', () => {
+  const shared = files.filter(file => layerOf(file) === 'engines/sql')
+  const folderOf = (file: string) => /^engines\/sql\/([^/]+)\//.exec(file)?.[1]
+  const rankOf = (file: string) => [...SQL_FOLDERS, undefined, 'admin'].indexOf(folderOf(file))
+  expect(new Set(shared.flatMap(file => folderOf(file) ?? []))).toEqual(new Set([...SQL_FOLDERS, 'admin']))
+
+  const wrong = imports.filter(
+    ({ file, target }) => shared.includes(file) && shared.includes(target) && rankOf(target) > rankOf(file),
+  )
+  expect(wrong.map(({ file, target }) => `${file} imports ${target}`)).toEqual([])
 })
 
 test('what the engines share knows no driver, not even its types', () => {
