@@ -35,7 +35,7 @@ Usage: npm run bench -- <benchmark> [options]
 
 Benchmarks:
   unleash       What each mode saves the primary under a real application, which it installs from npm (on Linux)
-  unleash-cost  That application's CPU, latency and memory with sessions and with commit wait (on Linux)
+  unleash-cost  That application's CPU, latency and memory with two pools, sessions and commit wait (on Linux)
   relief        How much of the primary's CPU each way to use a replica saves, and the writes that it misses (on Linux)
   primary       The CPU added to the primary: with views, policies and triggers, in a dry run, and at 3 s lag (on Linux)
   outage        Write times, failed and stale pages while a replica is unhealthy, and in a switchover (on Linux)
@@ -51,6 +51,7 @@ Options:
       --quick      The same in less time. Use it to try a benchmark, and do not quote its numbers
       --engine E   overhead only: postgres or mysql. Default postgres
       --rounds N   unleash, unleash-cost, relief, primary, overhead, proxy: how often each variant is measured
+                   In unleash-cost, each round has new processes. Default 3
       --only TEXT  unleash, relief, primary, outage, overhead, fleet, clients: just the rows whose names contain TEXT; may be repeated
       --rate N     unleash, unleash-cost, relief, primary, outage: pages a second. Lower it if a time is given as 'saturated'
       --json       Print one JSON object

@@ -15,6 +15,7 @@
 //   npm run --silent bench -- clients --json > docs/data/clients.json
 import { readFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
+import { MIN_PROCESSES } from '../.tmp/bench/unleash/cost/result.js'
 import { costSentence, costs, tables as costTables } from '../.tmp/bench/unleash/cost/tables.js'
 import { image as unleashImage, picture as unleashPicture } from '../.tmp/bench/unleash/picture.js'
 import { savingSentence, tables as unleashTables } from '../.tmp/bench/unleash/tables.js'
@@ -51,8 +52,7 @@ const TABLES = {
 
 /** Likewise for docs/performance.md. */
 const SUMMARIES = {
-  'unleash-cost': result =>
-    `${costs(withoutBaseline(result, 'series'))}\n\nThe ranges are those of ${result.rounds} rounds. Peak memory is a single sample.`,
+  'unleash-cost': result => costs(withoutBaseline(result, 'series')),
   relief: () => RELIEF_IMAGE,
   overhead: cpuInNode,
   primary: headroom,
@@ -89,16 +89,25 @@ function fill(page, name, text) {
   console.log(`${page}, ${name}:\n\n${text}\n`)
 }
 
-for (const [name, format] of Object.entries(TABLES)) {
+const hasCosts = resultOf('unleash-cost').processes >= MIN_PROCESSES
+const publishable = blocks => Object.entries(blocks).filter(([name]) => hasCosts || name !== 'unleash-cost')
+
+for (const [name, format] of publishable(TABLES)) {
   const result = resultOf(name)
   fill('../bench/README.md', name, `${format(result)}\n\n${where(result, `../docs/data/${name}.json`)}`)
 }
-for (const [name, format] of Object.entries(SUMMARIES)) {
+for (const [name, format] of publishable(SUMMARIES)) {
   const result = resultOf(name)
   fill('performance.md', name, `${format(result)}\n\n${where(result, `data/${name}.json`)}`)
 }
-fill('../README.md', 'saving', trade(resultOf('unleash'), resultOf('unleash-cost')))
+if (hasCosts) fill('../README.md', 'saving', trade(resultOf('unleash'), resultOf('unleash-cost')))
 fill('../README.md', 'unleash', headline(resultOf('unleash'), resultOf('unleash-cost')))
 writeFileSync('pictures/unleash.svg', unleashPicture(resultOf('unleash')))
 writeFileSync('pictures/relief.svg', reliefPicture(withLag(resultOf('relief'))))
 writeFileSync('pictures/outage.svg', outagePicture(resultOf('outage')))
+
+if (!hasCosts) {
+  console.error(
+    `docs/data/unleash-cost.json has fewer than ${MIN_PROCESSES} processes per mode, so its tables and the README's opening were not updated. Run unleash-cost again.`,
+  )
+}

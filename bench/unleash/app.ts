@@ -15,10 +15,10 @@ const UNLEASH: string = 'unleash-server'
 const DEFAULT_POOL_SIZE = 4
 /** Waiting writes hold their connections, so the manual advises a larger pool for commit wait. */
 const COMMIT_WAIT_POOL_SIZE = 7
-const POOL = { max: DEFAULT_POOL_SIZE, idleTimeoutMillis: 30_000 }
 const RATE_LIMITS = ['createUser', 'simpleLogin', 'authentication', 'searchFeatures']
 
 const config: AppConfig = JSON.parse(process.argv[2]!)
+const POOL = { max: DEFAULT_POOL_SIZE, idleTimeoutMillis: config.idleTimeoutMs }
 const uncheckedReads = { total: 0, onReplica: 0 }
 let adopted: Promise<Tidemark> | undefined
 
@@ -106,7 +106,7 @@ async function startUnleash() {
   Math.random = () => (new Error().stack?.includes('randomJitter') ? 0.1 : random())
   const unleash = await start({
     databaseUrl: config.primary,
-    db: { ssl: false, disableMigration: !config.migrates, pool: { max } },
+    db: { ssl: false, disableMigration: !config.migrates, pool: { ...POOL, max } },
     server: { host: '127.0.0.1', port: 0 },
     versionCheck: { enable: false },
     rateLimiting: Object.fromEntries(RATE_LIMITS.map(name => [`${name}MaxPerMinute`, 1_000_000])),

@@ -30,10 +30,12 @@ export async function withServers<T>(work: (servers: Servers) => Promise<T>): Pr
   }
 }
 
-/** The same servers, with a copy of the application's database. Nobody may be connected to the original. */
-export async function copyDatabase({ cluster }: Servers, name: string): Promise<Servers> {
+/** Runs `work` on the same servers, with a temporary copy of the application's database. Nobody may be connected to the original. */
+export async function withCopyOfDatabase<T>({ cluster }: Servers, name: string, work: (copy: Servers) => Promise<T>): Promise<T> {
   await cluster.query('primary', `create database ${name} template unleash owner app`)
-  return serversOf(cluster, name)
+  const result = await work(await serversOf(cluster, name))
+  await cluster.query('primary', `drop database ${name} with (force)`)
+  return result
 }
 
 async function serversOf(cluster: Cluster, database: string): Promise<Servers> {

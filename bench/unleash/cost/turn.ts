@@ -14,7 +14,7 @@ export interface Application {
   readonly mix: Mix
 }
 
-export async function takeTurn(application: Application, rate: number, seed: number): Promise<Omit<Sample, 'round'>> {
+export async function takeTurn(application: Application, rate: number, seed: number): Promise<Sample> {
   const { servers, deployment, mix } = application
   const { appPid } = deployment
   const load = new Load(mix, REQUESTS_PER_DECK, seed)
