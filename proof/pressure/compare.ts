@@ -12,8 +12,22 @@ export interface Comparison {
   readonly failures: readonly string[]
 }
 
+/** All rows share one event loop, and each queued read has a timer. So at a larger scale, fewer rows run together. */
+const ROWS_AT_ONCE = 30
+
 export async function compare(servers: Servers, rows: readonly Row[], scale: number): Promise<Comparison> {
   const shops = rows.flatMap(row => [new Shop('plain', row, servers), new Shop('Tidemark', row, servers)])
+  const atOnce = 2 * Math.ceil(ROWS_AT_ONCE / scale)
+  for (let first = 0; first < shops.length; first += atOnce) await runTogether(servers, shops.slice(first, first + atOnce), scale)
+
+  const finished = { plain: 0, Tidemark: 0 }
+  for (const { kind, tally } of shops) finished[kind] += tally.finished
+
+  const failed = shops.filter(({ tally }) => tally.problems.length > 0)
+  return { finished, failures: failed.map(({ kind, row, tally }) => `${kind}, ${nameOf(row)}: ${tally.problems.join('; ')}`) }
+}
+
+async function runTogether(servers: Servers, shops: readonly Shop[], scale: number): Promise<void> {
   const run = (shop: Shop) => new Workload(shop, scale).run().catch(error => shop.tally.note(error.message))
 
   try {
@@ -23,10 +37,4 @@ export async function compare(servers: Servers, rows: readonly Row[], scale: num
   } finally {
     await Promise.all(shops.map(shop => shop.tally.count('closing', shop.close())))
   }
-
-  const finished = { plain: 0, Tidemark: 0 }
-  for (const { kind, tally } of shops) finished[kind] += tally.finished
-
-  const failed = shops.filter(({ tally }) => tally.problems.length > 0)
-  return { finished, failures: failed.map(({ kind, row, tally }) => `${kind}, ${nameOf(row)}: ${tally.problems.join('; ')}`) }
 }

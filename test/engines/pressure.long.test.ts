@@ -25,7 +25,7 @@ if (TIDEMARK_PRESSURE_POOLER && !hasPooler) {
 }
 
 /** An engine's batches share its cluster, so they run in turn. The limit lets every scene hang and be reported. */
-const BATCH = { concurrent: false, timeout: 20 * PATIENCE_MS }
+const BATCH = { concurrent: false, timeout: 20 * scale * PATIENCE_MS }
 
 function testTable(engine: Engine): void {
   let servers: Servers
