@@ -65,6 +65,9 @@ export class Servers {
   /**
    * A read that is slow if it starts before `epochMs`, and quick afterwards. So a queue of such reads advances until then,
    * however long it is and however fast the machine. Its column `on_primary` is 1 or 0.
+   *
+   * It calls only built-in functions. A read that calls the application's uses a replica only within a second of a catalog
+   * check, which a busy machine may miss.
    */
   slowReadUntil(epochMs: number): string {
     const seconds = Math.ceil(epochMs / 1_000)
@@ -73,7 +76,8 @@ export class Servers {
       return `SELECT ${pause} AS pause, (SELECT count(*) FROM only_on_primary) AS on_primary`
     }
     const primaryPort = portOf(this.cluster.url('primary'))
-    return `SELECT pause_before(${seconds}), (inet_server_port() = ${primaryPort})::int AS on_primary`
+    const pause = `pg_sleep(CASE WHEN date_part('epoch', clock_timestamp()) < ${seconds} THEN ${SLOW_READ_SECONDS} ELSE 0 END)`
+    return `SELECT ${pause}, (inet_server_port() = ${primaryPort})::int AS on_primary`
   }
 
   /** How many connections of the primary are running `sql`. */
@@ -101,12 +105,6 @@ export class Servers {
       const unlogged = plainPool('mysql', this.cluster.url('primary'), 1)
       await unlogged.query('SET sql_log_bin = 0')
       await unlogged.query('INSERT INTO only_on_primary VALUES (1)').finally(unlogged.end)
-    } else {
-      await this.admin.query(`
-        CREATE FUNCTION pause_before(seconds bigint) RETURNS int STABLE LANGUAGE plpgsql AS $$ BEGIN
-          IF extract(epoch FROM clock_timestamp()) < seconds THEN PERFORM pg_sleep(${SLOW_READ_SECONDS}); END IF;
-          RETURN 0;
-        END $$`)
     }
     await this.cluster.caughtUp()
   }
