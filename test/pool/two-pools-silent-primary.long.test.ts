@@ -7,18 +7,18 @@ import { describeEachEngine, expectOnReplica, newId, type Servers, WHERE } from 
 import { DRIVERS } from '../rules/table/drivers.js'
 import { DEFAULT_POLL_TIMEOUT, until } from '../support/database.js'
 import { settled } from '../support/failover.js'
-import { BEYOND_PATIENCE_MS } from '../support/patience.js'
+import { BEYOND_PATIENCE_MS, PATIENCE_MS } from '../support/patience.js'
 import { CHEAP_LOGINS, pgBouncerMissing, startPgBouncer } from '../support/pgbouncer.js'
 
 const BEARER = { request: { mayWrite: false, hasCredentials: true, isOver: false } }
 const FRESH = { node: 'primary', freshness: 'fresh' }
 
-async function open(servers: Servers, primary = servers.cluster.url('primary')) {
+async function open(servers: Servers, { primary = servers.cluster.url('primary'), max = 10, ...more } = {}) {
   const driver = DRIVERS[servers.engine]
   const tidemark = (servers.engine === 'mysql' ? onMysql : onPostgres) as typeof onPostgres
   // The driver's own timeout would end the wait for a new connection.
-  const pool = servers.engine === 'mysql' ? { connectTimeout: BEYOND_PATIENCE_MS } : {}
-  const db = await tidemark({ ...(servers.options(DEFAULT_POLL_TIMEOUT) as object), primary, pool } as never)
+  const pool = servers.engine === 'mysql' ? { connectTimeout: BEYOND_PATIENCE_MS, connectionLimit: max } : { max }
+  const db = await tidemark({ ...(servers.options(DEFAULT_POLL_TIMEOUT) as object), primary, pool, ...more } as never)
   onTestFinished(() => db.close())
   await expectOnReplica(db, () => driver.query(db.replica.pool, WHERE))
 
@@ -79,6 +79,31 @@ describeEachEngine('the read pool without an answer from the primary', servers =
     await expect.poll(() => asBearer()).toEqual(FRESH)
   })
 
+  test('a pool of one connection keeps its queue, except behind an author who waits for the primary', async () => {
+    const { db, driver } = await open(servers, { max: 1 })
+    const read = () => driver.query(db.replica.pool, WHERE)
+    const author = db.session()
+    await author.run(() => driver.query(db.primary.pool, `INSERT INTO notes VALUES (${newId()})`))
+
+    const { waiting } = await whileFrozen(async () => {
+      const waiting = author.run(read)
+      expect(await settled(read(), "another user's read")).toEqual([{ node: 'replica' }])
+      return { waiting }
+    })
+    expect(await waiting).toEqual([{ node: 'primary' }])
+
+    // A slow poll would let the second caller pass.
+    const patient = await open(servers, { max: 1, pollTimeoutMs: PATIENCE_MS })
+    const first = await driver.checkOut(patient.db.replica.pool)
+    const events: string[] = []
+    const second = driver.query(patient.db.replica.pool, WHERE).then(() => events.push('second'))
+    for (let count = 0; count < 5; count++) await first.query(WHERE)
+    events.push('released')
+    first.release()
+    await second
+    expect(events).toEqual(['released', 'second'])
+  })
+
   if (servers.engine !== 'postgres') return
 
   describe.skipIf(pgBouncerMissing)(`behind PgBouncer ${pgBouncerMissing ?? ''}`.trim(), () => {
@@ -86,7 +111,7 @@ describeEachEngine('the read pool without an answer from the primary', servers =
       const settings = { ...CHEAP_LOGINS, default_pool_size: 2 }
       const pooler = await startPgBouncer(servers.cluster.url('primary'), { settings })
       onTestFinished(() => pooler.close())
-      const { db, asBearer } = await open(servers, pooler.url)
+      const { db, asBearer } = await open(servers, { primary: pooler.url })
 
       const holders = [new pg.Client(pooler.url), new pg.Client(pooler.url)]
       for (const holder of holders) await holder.connect().then(() => holder.query('BEGIN'))

@@ -1,5 +1,8 @@
 /** How an adapter tells the engines about an ORM's read pool. `core/fairness/pool-shares.ts` explains why they must know. */
+import type { Cluster } from '../../../core/cluster/cluster.js'
+import type { FairQueue, HasRoom } from '../../../core/fairness/fair-queue.js'
 import type { Share } from '../../../core/fairness/pool-shares.js'
+import type { PoolSide } from '../options/query-options.js'
 
 /** A pool option: the database replaces both a write pool and a read pool. */
 export const REPLACES_READ_POOL = Symbol('replaces a read pool')
@@ -21,6 +24,21 @@ export function checkOutToRead<T>(pool: object, checkOut: () => T): T {
 /** `own` is the share that the pool was created with. A checkout must call this before its first `await`. */
 export function shareOf(pool: object, own: Share = 'write'): Share {
   return pool === readingFrom ? 'read' : own
+}
+
+/**
+ * Waits for a turn in a pool of size 1. While the primary does not answer, the callers of `db.replica.pool` all get theirs.
+ * Otherwise one author who waits for the primary would keep everybody else from the replicas.
+ */
+export function whenTurnIsFree<T>(
+  turns: FairQueue,
+  { side, cluster }: { readonly side: PoolSide | undefined; readonly cluster: Cluster },
+  wait: (hasRoom: HasRoom) => Promise<T>,
+): Promise<T> {
+  if (side !== 'replica') return wait(taken => taken === 0)
+
+  const unsubscribe = cluster.onChange(() => turns.move())
+  return wait(taken => taken === 0 || !cluster.writable).finally(unsubscribe)
 }
 
 interface Client {
