@@ -183,6 +183,11 @@ describeRule('readers', { replicas: 2, except, schema }, servers => {
       expect(db.status()).toHaveLength(1)
       if (reader === writer) return
 
+      // On PostgreSQL, a statement has the reason catalog-pending until Tidemark has looked up its tables.
+      const reasonsAfterRead = () => reader.has(id).then(() => Object.keys(db.stats().reads.onPrimary))
+      await expect.poll(reasonsAfterRead).toContain('no-replica')
+      expect(db.stats().reads.onPrimary).not.toHaveProperty('connection-state')
+
       // As with two pools, transactions that fill the writer's pool can read beside themselves.
       const transactions = [await writer.begin(), await writer.begin()]
       expect(await nodeOf(reader).finally(() => Promise.all(transactions.map(({ commit }) => commit())))).toBe('primary')

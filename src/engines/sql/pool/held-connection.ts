@@ -334,7 +334,7 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
       writePolicy: options.writePolicy,
       consequences: consequencesOf(classified, { path: text === undefined ? 'cursor' : 'kept', standby, hasCommitWait }),
       cache: options.cache,
-      reason: sent.reason ?? (hasOwnReason ? primaryReasonOf(sent, true, text) : undefined),
+      reason: sent.reason ?? (hasOwnReason ? primaryReasonOf(sent, this.#statements.executor.cluster, true, text) : undefined),
       guarantee: options.guarantee ?? (scope === 'latest' || scope === 'commit-wait' ? scope : undefined),
       isOwn: isOwn || this.isSetting(classified),
       canMove,

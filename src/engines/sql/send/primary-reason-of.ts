@@ -1,5 +1,6 @@
 /** Tells why the library sends a read, or a transaction, to the primary without trying a replica. */
 
+import type { Cluster } from '../../../core/cluster/cluster.js'
 import type { PrimaryReason } from '../../../core/events/primary-reason.js'
 import type { Scope } from '../../../core/execution/execution-context.js'
 import type { StatementOptions } from '../options/query-options.js'
@@ -12,7 +13,12 @@ interface Sent {
 }
 
 /** `isPinned`: the statement's client keeps a connection. `text` is needed only for a BEGIN. */
-export function primaryReasonOf({ classified, scope, options }: Sent, isPinned: boolean, text = ''): PrimaryReason {
+export function primaryReasonOf(
+  { classified, scope, options }: Sent,
+  cluster: Cluster,
+  isPinned: boolean,
+  text = '',
+): PrimaryReason {
   const { kind, readOnly, hint, isSkimmed } = classified.statement
   if (options.side === 'primary') return 'primary-pool'
   if (kind === 'begin' && !readOnly) return /\bonly\b/i.test(text) && /\bserializable\b/i.test(text) ? 'isolation' : 'transaction'
@@ -20,5 +26,7 @@ export function primaryReasonOf({ classified, scope, options }: Sent, isPinned: 
   if (scope === 'primary') return 'no-session'
   if (isSkimmed) return 'not-understood'
   if (kind === 'read' && !classified.standby) return classified.isPending ? 'catalog-pending' : 'primary-only'
+  // With one server, every client gets a connection at its checkout, whether it has state or not.
+  if (options.side === 'replica' && cluster.nodes.length === 1) return 'no-replica'
   return isPinned ? 'connection-state' : 'no-replica'
 }

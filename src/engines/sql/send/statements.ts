@@ -341,7 +341,9 @@ export abstract class SqlStatements<T extends SqlTypes> {
       guarantee: options.guarantee,
       consequences: consequencesOf(classified, { path: 'single', fallback }),
       fallback,
-      reason: isRead ? (reason ?? primaryReasonOf({ classified, scope, options }, on !== undefined)) : undefined,
+      reason: isRead
+        ? (reason ?? primaryReasonOf({ classified, scope, options }, this.executor.cluster, on !== undefined))
+        : undefined,
       onServed: isRead ? outcome => this.#onServed(scope, statement, outcome) : undefined,
       onHeld: options.logEntry?.noteHeld,
       own: options.cache === undefined ? undefined : this.ownRows(options.cache),

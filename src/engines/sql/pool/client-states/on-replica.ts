@@ -108,7 +108,8 @@ export class OnReplica<T extends SqlTypes> implements ClientState<T> {
     const stay = () => undefined
 
     if (canMove && this.#movable.shouldLeave(statement, effect)) {
-      return this.#move(statement, { reason: primaryReasonOf(statement, true), hadFailed }).catch(abort)
+      const reason = primaryReasonOf(statement, this.#client.statements.executor.cluster, true)
+      return this.#move(statement, { reason, hadFailed }).catch(abort)
     }
 
     const isUnreachable = this.#client.isClosed || !transaction.node.reachable
