@@ -152,18 +152,33 @@ export function testKeyClients(servers: Servers): void {
     })
   })
 
-  test('while Redis is down, a client misses no write', async () => {
+  test('a client gets cookies, or a header in their place, and a private response either way', async () => {
+    async function headersOfGet(changes = {}) {
+      const authorization = `Bearer ${await newUser(servers)}`
+      const { headers } = await fetch(`${await start(changes)}/orders`, { headers: { authorization } })
+      return [headers.getSetCookie().length, headers.has('Tidemark-Token'), headers.get('Cache-Control')]
+    }
+
+    expect(await headersOfGet()).toEqual([3, false, 'private'])
+    expect(await headersOfGet({ [MIDDLEWARE]: `${fragment("carrier: 'header'")}\n` })).toEqual([0, true, 'private'])
+  })
+
+  test('while Redis is down, the API starts and misses no write, and afterwards it uses Redis', async () => {
     const user = await newUser(servers)
     const customer = withBearer(user)
-    // Commands fail at once instead of waiting for the tests' long timeouts.
-    const changes = { 'REDIS_URL! }': 'REDIS_URL, disableOfflineQueue: true }', 'console.error': '() => {}' }
+    const changes = { 'console.error': '() => {}' }
     const [first, second] = await Promise.all([start(changes), start(changes)])
     await settle(customer, user, [first, second])
 
     await redis.stop()
+    const late = await start(changes)
     await whilePaused(servers.cluster, async () => {
       const item = await customer.order(first)
       expect(await customer.items(second)).toContain(item)
+      expect(await customer.items(late)).toContain(item)
     })
+
+    await redis.restart()
+    await settle(customer, user, [late])
   })
 }
