@@ -11,7 +11,7 @@ import { QUIET } from '../parity/way.js'
 import { openDatabase, plainPool } from './drivers.js'
 import { nameOf, type Row } from './row.js'
 import { CURRENT_REPLICA, PAUSED_REPLICA, type Servers } from './servers.js'
-import type { Query, Rows, Target, TwoPools } from './stack.js'
+import { LONG_TIMEOUT_MS, type Query, type Rows, type Target, type TwoPools } from './stack.js'
 import { Tally } from './tally.js'
 
 export type Kind = 'plain' | 'Tidemark'
@@ -108,7 +108,9 @@ export class Shop {
 
   #commonOptions(): object {
     const pollTimeoutMs = this.row.condition.isPrimarySilent ? SILENT_POLL_TIMEOUT_MS : PATIENCE_MS
-    return { name: `shop-${this.servers.newId()}`, secret: SECRET, logger: QUIET, pollTimeoutMs }
+    // Otherwise the machine's speed would decide whether a database has become idle while the other rows were opening.
+    const idleAfterMs = LONG_TIMEOUT_MS
+    return { name: `shop-${this.servers.newId()}`, secret: SECRET, logger: QUIET, pollTimeoutMs, idleAfterMs }
   }
 
   async #mountMiddleware(db: Tidemark): Promise<void> {

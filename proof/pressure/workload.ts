@@ -112,6 +112,7 @@ export class Workload {
 
   /** Some clients without cookies only read, while others read what they have written in an earlier request. */
   async #bearers(): Promise<void> {
+    const readers = this.#times(CLIENTS, () => this.#shop.newBearer())
     const writeThenRead = async () => {
       const author = await this.#newAuthor(this.#shop.newBearer())
       await this.#shop.tally.count(
@@ -119,7 +120,7 @@ export class Workload {
         author.visit(() => this.#readCart(author)),
       )
     }
-    await Promise.all([this.#browse("a bearer's read", () => this.#shop.newBearer()), ...this.#times(CLIENTS, writeThenRead)])
+    await Promise.all([this.#browse("a bearer's read", readers), ...this.#times(CLIENTS, writeThenRead)])
   }
 
   /** The primary goes silent, and writes pile up. Only an author whose write the replica lacks may wait until it is back. */
@@ -127,7 +128,11 @@ export class Workload {
     const shop = this.#shop
     const { link, tally, row } = shop
     const authors = await Promise.all(this.#times(CLIENTS, () => this.#newAuthor()))
-    if (!row.condition.isReplicaPaused) await Promise.all(authors.map(author => this.#untilReplicaServes(author)))
+    if (!row.condition.isReplicaPaused) await Promise.all(authors.map(({ visit }) => this.#untilReplicaServes(visit)))
+
+    // A named user whom the token store does not know may be an author.
+    const bearers = this.#times(CLIENTS, () => shop.newBearer())
+    if (row.setting.middleware === 'with users') await Promise.all(bearers.map(visit => this.#untilReplicaServes(visit)))
 
     link!.delay(SILENCE_MS)
     let isSilent = true
@@ -142,7 +147,7 @@ export class Workload {
     tally.mayWait = () => (shop.missedPolls ?? MAX_MISSED_POLLS) < MAX_MISSED_POLLS
     try {
       const served = row.condition.isReplicaPaused ? [] : reads.map(read => tally.count("an author's read in the silence", read))
-      await Promise.all([this.#readInSilence(), ...served])
+      await Promise.all([this.#readInSilence(bearers), ...served])
     } finally {
       tally.mayWait = () => false
       isSilent = false
@@ -153,21 +158,20 @@ export class Workload {
       ...writes.map(write => tally.count('a write from the silence', write)),
       ...reads.map(read => tally.count("an author's read from the silence", read.catch(ignoreStatedError))),
     ])
-    // After a hang, the database may be idle and poll no more.
-    await shop.pools.db?.wake()
     await until(() => !shop.missedPolls, 'the primary answers a poll again')
   }
 
-  async #readInSilence(): Promise<void> {
+  async #readInSilence(bearers: readonly Visitor[]): Promise<void> {
     const shop = this.#shop
-    const early = this.#browse("a bearer's read as the silence begins", () => shop.newBearer())
+    const browsers = this.#times(CLIENTS, () => shop.newBrowser())
+    const early = this.#browse("a bearer's read as the silence begins", bearers)
 
     // A queued read may still move to the primary until Tidemark has noticed the silence.
     await until(() => shop.missedPolls !== 0, 'the primary misses a poll', LONG_TIMEOUT_MS)
     await Promise.all([
       early,
-      this.#browse("a bearer's read in the silence", () => shop.newBearer()),
-      this.#browse("a browser's read in the silence", () => shop.newBrowser()),
+      this.#browse("a bearer's read in the silence", bearers),
+      this.#browse("a browser's read in the silence", browsers),
       this.#job(),
     ])
   }
@@ -195,10 +199,10 @@ export class Workload {
   }
 
   /** Clients that have written nothing read through the read pool. */
-  #browse(label: string, newVisitor: () => Visitor): Promise<unknown> {
+  #browse(label: string, visitors: readonly Visitor[]): Promise<unknown> {
     const { pools, tally } = this.#shop
     const read = () => pools.reader.query('SELECT id FROM carts WHERE id = 0')
-    return Promise.all(this.#times(CLIENTS, () => tally.count(label, newVisitor()(read))))
+    return Promise.all(visitors.map(visit => tally.count(label, visit(read))))
   }
 
   async #newAuthor(visit = this.#shop.newBrowser()): Promise<Author> {
@@ -209,10 +213,10 @@ export class Workload {
     return { visit, cart: cart ?? 0 }
   }
 
-  /** Tidemark then knows that the replica has the author's write. */
-  #untilReplicaServes({ visit }: Author): Promise<void> {
+  /** Tidemark then knows that the replica has the client's writes. */
+  #untilReplicaServes(visit: Visitor): Promise<void> {
     const read = () => this.#shop.pools.reader.query(this.#shop.servers.slowReadUntil(0))
-    return until(async () => !ranOnPrimary(await visit(read)), 'the replica serves an author', LONG_TIMEOUT_MS)
+    return until(async () => !ranOnPrimary(await visit(read)), 'the replica serves a client', LONG_TIMEOUT_MS)
   }
 
   async #addCart(): Promise<number> {
