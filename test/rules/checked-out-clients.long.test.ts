@@ -1,5 +1,6 @@
+import { once } from 'node:events'
 import type * as mysql from 'mysql2'
-import type pg from 'pg'
+import pg from 'pg'
 import Cursor from 'pg-cursor'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { type Clock, systemClock } from '../../src/core/support/clock.js'
@@ -20,6 +21,26 @@ const CLOSE_MS = { postgres: 5_000, mysql: 30_000 }
 const ENDED = { postgres: 'Cannot use a pool after calling end on the pool', mysql: 'Pool is closed.' }
 
 type Send = (sql: string, values: unknown[]) => Promise<unknown>
+
+/** No copy can reach its state. */
+class Counter {
+  calls = 0
+  #count = 0
+
+  set(count: number): this {
+    this.#count = count
+    return this
+  }
+
+  toJSON(): number {
+    this.calls++
+    return this.#count
+  }
+
+  toString(): string {
+    return String(this.toJSON())
+  }
+}
 
 async function open(servers: Servers, config: object = {}) {
   const options = { pollTimeoutMs: PATIENCE_MS, secret: SECRET, logger: { warn() {} }, ...config }
@@ -136,6 +157,95 @@ describeRule('a checked-out client', { except, schema }, servers => {
 
     expect(JSON.parse(String(saved!.code))).toEqual({ price: '12 EUR', due: 'in March' })
   })
+
+  test.for(['without a connection', 'in a transaction'])('saves an instance as it was at each call %s', async state => {
+    const client = await driver.checkOut((await open(servers)).session().pool)
+    if (state === 'in a transaction') await client.query('BEGIN')
+
+    for (const [way, send] of Object.entries(sendersOf(engine, client))) {
+      const [room, counter] = [newId(), new Counter()]
+      await Promise.all([1, 2, 3].map(count => send(INSERT[engine], [room, null, [counter.set(count)]])))
+
+      const rows = await client.query(`SELECT code FROM nights WHERE room = ${room} ORDER BY code`)
+      const counts = rows.map(({ code }) => String(code).replace(/\D/g, ''))
+      expect({ counts, calls: counter.calls }, way).toEqual({ counts: ['1', '2', '3'], calls: 3 })
+    }
+    if (state === 'in a transaction') await client.query('ROLLBACK')
+    client.release()
+  })
+
+  test("fails only the waiting statement whose serializer throws, with that serializer's error", async () => {
+    const client = await driver.checkOut((await open(servers)).session().pool)
+    const error = new Error('not serializable')
+    const fail = () => {
+      throw error
+    }
+
+    for (const [way, send] of Object.entries(sendersOf(engine, client))) {
+      const codes = ['a', { toJSON: fail, toString: fail }, 'b']
+      const ends = await Promise.allSettled(codes.map(code => send(INSERT[engine], [0, null, code])))
+      expect(
+        ends.map(end => (end.status === 'rejected' ? end.reason : 'saved')),
+        way,
+      ).toEqual(['saved', error, 'saved'])
+    }
+    client.release()
+  })
+
+  if (engine === 'postgres') {
+    test("serializes an instance in the driver's own Query at the call", async () => {
+      const client = await driver.checkOut((await open(servers)).session().pool)
+      const counter = new Counter().set(1)
+
+      const query = (client.raw as pg.PoolClient).query(new pg.Query('SELECT $1::int AS count', [counter]))
+      counter.set(2)
+
+      const [{ rows }] = await once(query, 'end')
+      expect(rows).toEqual([{ count: 1 }])
+      client.release()
+    })
+  }
+
+  if (engine === 'mysql') {
+    test("formats an instance for SET and for names, with the connection's settings", async () => {
+      const client = await driver.checkOut((await open(servers)).session().pool)
+      const raw = client.raw as mysql.PoolConnection
+      const connection = raw.promise()
+      Object.assign(raw.config, { namedPlaceholders: true, timezone: '+05:00' })
+      const row = new (class {
+        room = newId()
+        night = new Date('2027-03-01T00:00:00Z')
+        code = 1
+      })()
+
+      const named = 'INSERT INTO nights VALUES (:room, :night, :code)'
+      const inserts = [
+        () => connection.query('INSERT INTO ?? SET ?', ['nights', row]),
+        () => connection.query(named, row as never),
+        () => connection.execute(named, row as never),
+      ].map((insert, at) => {
+        row.code = at + 1
+        return insert()
+      })
+      row.code = 4
+      await Promise.all(inserts)
+
+      const rows = await client.query(`SELECT CONCAT(HOUR(night), '/', code + 0) AS saved FROM nights WHERE room = ${row.room}`)
+      expect(rows.map(({ saved }) => String(saved))).toEqual(['5/1', '5/2', '5/3'])
+      client.release()
+    })
+
+    test('escapes a waiting instance for the SQL mode in which it is sent', async () => {
+      const client = await driver.checkOut((await open(servers)).session().pool)
+      const text = "it\\'s"
+
+      const setting = client.query("SET sql_mode = 'NO_BACKSLASH_ESCAPES'")
+      const reading = sendersOf(engine, client).query!(ECHO.mysql, [{ toString: () => text }]).then(driver.rowsIn)
+
+      expect((await Promise.all([setting, reading]))[1]).toEqual([{ code: text }])
+      client.release()
+    })
+  }
 
   test('copies values only if their statement waits', async () => {
     const client = await driver.checkOut((await open(servers)).session().pool)

@@ -1,6 +1,8 @@
 import type { EventEmitter } from 'node:events'
 import type { Connection, QueryOptions } from 'mysql2'
 import { copyValues, isObject } from '../../sql/pool/copy-values.js'
+import type { Driver } from './driver.js'
+import { convertNow, formatNow, type WithText } from './serialize-values.js'
 
 export type Method = 'query' | 'execute'
 
@@ -8,13 +10,14 @@ export type Method = 'query' | 'execute'
 export class DriverCall {
   /** Whether the driver has put the values into the text. */
   isFormatted = false
-  readonly #method: Method
+  readonly method: Method
   #input: string | QueryOptions
   #values: unknown
   #isCopied = false
+  #withText: WithText | undefined
 
   constructor(method: Method, input: string | QueryOptions, values: unknown) {
-    this.#method = method
+    this.method = method
     this.#input = input
     this.#values = values
   }
@@ -25,24 +28,46 @@ export class DriverCall {
 
   sendOn(connection: Connection, done?: (error: unknown, rows?: unknown, fields?: unknown) => void): EventEmitter {
     // `execute` reads the values only once its statement is prepared.
-    if (this.#method === 'execute') this.copyArguments()
+    if (this.method === 'execute') this.copyArguments()
     else this.isFormatted = true
 
-    return connection[this.#method as 'query'](this.#input as QueryOptions, this.#values as [], done)
+    const send = () => connection[this.method as 'query'](this.#input as QueryOptions, this.#values as [], done)
+    return this.#withText === undefined ? send() : this.#withText(connection, send)
   }
 
-  /** From now on, the application may change its options and values. */
-  copyArguments(): void {
-    if (this.#isCopied) return
+  /** From now on, the application may change its options and built-in data. Returns whether {@link serialize} must follow. */
+  copyArguments(): boolean {
+    if (this.#isCopied) return false
     this.#isCopied = true
+
+    let isShared = false
+    const noteShared = (copy: unknown) => {
+      isShared = true
+      return copy
+    }
 
     const input = this.#input
     const given = this.#values
-    this.#values = copyValues(given)
-    if (!isObject(input)) return
+    this.#values = copyValues(given, noteShared)
+    if (!isObject(input)) return isShared
 
     // A tagged template inherits `sql` and `values` as getters.
     const { sql, values } = input
-    this.#input = { ...input, sql, values: values === given ? this.#values : copyValues(values) } as QueryOptions
+    this.#input = { ...input, sql, values: values === given ? this.#values : copyValues(values, noteShared) } as QueryOptions
+    return isShared
+  }
+
+  /** Serializes what the copy shares with the application. `formatter` stands for the connection that will send the statement. */
+  serialize(formatter: Connection, driver: Driver): void {
+    const options = isObject(this.#input) ? this.#input : { sql: this.#input }
+    const { sql, namedPlaceholders, values: own } = options as QueryOptions
+    if (this.method === 'query') {
+      const values = this.#values === undefined ? own : this.#values
+      this.#withText = formatNow(formatter, { sql, values, namedPlaceholders })
+      return
+    }
+
+    this.#values = convertNow(formatter, { sql, values: own || this.#values }, driver)
+    if (own) this.#input = { ...options, values: this.#values } as QueryOptions
   }
 }

@@ -12,6 +12,8 @@ export interface Request {
   send(connection: Connection, done: Done): void
   /** The application's arguments, if `send` passes any to the driver. */
   readonly call?: DriverCall | undefined
+  /** The options of mysql2 that the application has changed for this statement's connection. */
+  readonly settings?: Record<string, unknown> | undefined
   /** Whether the caller has got rows already, so that no other server may serve the read. Default false. */
   readonly isSpent?: boolean
   /** Whether the caller gets the rows as they come, so that they cannot be discarded. Default false. */

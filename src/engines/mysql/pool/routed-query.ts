@@ -52,7 +52,7 @@ export class RoutedQuery extends EventEmitter implements Request {
   readonly call: DriverCall
   isSpent = false
   readonly #callback: Done | undefined
-  readonly #settings: Settings | undefined
+  readonly settings: Settings | undefined
   #flow: Flow | undefined
   #emit: EventEmitter['emit'] | undefined
   /** The answers to writes. They are emitted when the session has the writes' position, or before further rows. */
@@ -72,7 +72,7 @@ export class RoutedQuery extends EventEmitter implements Request {
     const done = typeof values === 'function' ? values : (callback ?? (options as { onResult?: Done } | undefined)?.onResult)
     this.call = new DriverCall(method, isCommand ? (sql as string) : (input as QueryOptions), this.values)
     this.#callback = done as Done | undefined
-    this.#settings = settings
+    this.settings = settings
     this.#flow = flow
     if (done === undefined) this.#emit = inThisContext((event: string, ...args: unknown[]) => this.emit(event, ...args))
   }
@@ -103,7 +103,7 @@ export class RoutedQuery extends EventEmitter implements Request {
 
   /** A spent query is sent again only for its effect on the connection, and emits nothing then. */
   send(connection: Connection, done: Done): void {
-    const restore = this.#settings && applySettings(connection, this.#settings)
+    const restore = this.settings && applySettings(connection, this.settings)
     const closes = (this.call.input as { readonly [UNCACHED]?: boolean } | undefined)?.[UNCACHED] === true
     const end: Done =
       restore === undefined && !closes

@@ -2,6 +2,7 @@
 import { PassThrough } from 'node:stream'
 import type { Connection, ConnectionOptions, PoolOptions } from 'mysql2'
 import type { Driver } from '../driver/driver.js'
+import { applySettings, SETTINGS, type Settings } from './settings.js'
 
 export type PoolConfig = PoolOptions & { connectionConfig: ConnectionOptions }
 
@@ -12,21 +13,33 @@ export class Template {
    * for the wrong mode would be open to SQL injection.
    */
   serverStatus: number | undefined
-  readonly #driver: Driver
+  readonly driver: Driver
   #formatter: Connection | undefined
 
   constructor(driver: Driver, options: PoolOptions) {
-    this.#driver = driver
+    this.driver = driver
     // With `maxIdle`, the driver's pool would start a timer.
     const { maxIdle, ...others } = options
     this.config = driver.createPool(others).config as PoolConfig
     if (maxIdle !== undefined) this.config.maxIdle = maxIdle
   }
 
+  /** Runs `work` with a checked-out connection's changed settings, on the connection that it keeps or on a stand-in. */
+  withFormatter<R>(kept: Connection | undefined, changed: Settings | undefined, work: (formatter: Connection) => R): R {
+    const connection = kept ?? this.#standIn
+    const base = kept ? [] : SETTINGS.map(name => [name, this.config.connectionConfig[name]])
+    const restore = applySettings(connection, { ...Object.fromEntries(base), ...changed })
+    try {
+      return work(connection)
+    } finally {
+      restore()
+    }
+  }
+
   /** Escapes and formats for a checked-out connection that keeps none of a server. */
-  get formatter(): Connection {
+  get #standIn(): Connection {
     const { charsetNumber = 0, noBackslashEscapes = false } = this.config.connectionConfig
-    this.#formatter ??= this.#driver.createConnection({
+    this.#formatter ??= this.driver.createConnection({
       stream: new PassThrough(),
       connectTimeout: 0,
       charsetNumber,

@@ -6,6 +6,8 @@ import { copyValues } from '../../sql/pool/copy-values.js'
 import { HeldRows } from '../../sql/pool/held-rows.js'
 import type { Connection } from './driver.js'
 import { isServerError } from './driver-errors.js'
+import type { QueryClass } from './driver-query.js'
+import { fixedValues } from './serialize-values.js'
 
 /** The common methods of `pg-cursor`, `pg-query-stream`, `pg-copy-streams` and the driver's own `Query`. */
 export interface Submittable {
@@ -24,10 +26,13 @@ export function isSubmittable(input: unknown): input is Submittable {
 }
 
 /** A client never sends a submittable during the call, so it needs values that the application cannot change. */
-export function copyValuesOf(submittable: Submittable): void {
+export function copyValuesOf(submittable: Submittable, Query: QueryClass): void {
   const owner: object = submittable.cursor ?? submittable
   const values: unknown = Reflect.get(owner, 'values')
-  if (Array.isArray(values)) Reflect.set(owner, 'values', copyValues(values))
+  if (!Array.isArray(values)) return
+
+  // A cursor has serialized its values already, and an unknown class may do so in its own way.
+  Reflect.set(owner, 'values', owner instanceof Query ? fixedValues(values, Query) : copyValues(values))
 }
 
 /** The SQL text. `undefined` when the submittable does not show it: then it must run on the primary. */

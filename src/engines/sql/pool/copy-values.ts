@@ -7,60 +7,77 @@
  *
  * The driver must not be able to tell the copy from the original. A class or a serializer may keep state where no copy can reach
  * it, such as in a WeakMap. So only built-in data is copied, and the application's serializers always run on its own objects.
+ * A value with any other object in it is serialized during the call instead: see each engine's `serialize-values.ts`. Built-in data
+ * is not, because tracers and wrappers of the driver should get it in the form that the application gave.
  */
 import { types } from 'node:util'
 
 type Serializers = Partial<Record<'toJSON' | 'toPostgres' | 'toSqlString' | 'toString', unknown>>
 
-/** Copies arrays, Dates, bytes, Sets, Maps and plain objects, and shares all other values. Never throws. */
-export function copyValues<V>(values: V): V {
+interface Walk {
+  readonly parents: object[]
+  isShared: boolean
+}
+
+/**
+ * Copies arrays, Dates, bytes, Sets, Maps and plain objects, and shares all other objects. If it has shared one, it returns what
+ * `ifShared` makes of the copy. Never throws by itself.
+ */
+export function copyValues<V>(values: V, ifShared = (copy: V): V => copy): V {
+  const walk: Walk = { parents: [], isShared: false }
+  let copy: V
   try {
-    return copyOf(values, []) as V
+    copy = copyOf(values, walk) as V
   } catch {
     // A value that contains itself, or a getter that throws. The driver reports that.
-    return values
+    return ifShared(values)
   }
+  return walk.isShared ? ifShared(copy) : copy
 }
 
 export function isObject(value: unknown): value is object {
   return typeof value === 'object' && value !== null
 }
 
-function copyOf(value: unknown, parents: object[]): unknown {
+function copyOf(value: unknown, walk: Walk): unknown {
   if (!isObject(value)) return value
-  if (parents.includes(value)) throw new TypeError('the value contains itself')
+  if (walk.parents.includes(value)) throw new TypeError('the value contains itself')
 
   const prototype: object | null = Object.getPrototypeOf(value)
-  if (hasOwnSerializer(value, prototype)) return value
+  if (hasOwnSerializer(value, prototype)) {
+    walk.isShared = true
+    return value
+  }
 
-  parents.push(value)
+  walk.parents.push(value)
   const depth = prototype === Object.prototype ? 1 : lengthOfChain(prototype)
-  const copy = depth <= 1 ? copyOfPlain(value, prototype, parents) : copyOfBuiltIn(value, depth, parents)
-  parents.pop()
+  const copy = depth <= 1 ? copyOfPlain(value, prototype, walk) : copyOfBuiltIn(value, depth, walk)
+  walk.parents.pop()
+  if (copy === value) walk.isShared = true
   return copy
 }
 
-function copyOfPlain(value: object, prototype: object | null, parents: object[]): object {
+function copyOfPlain(value: object, prototype: object | null, walk: Walk): object {
   // A spread would lose the internal mark of `JSON.rawJSON()`, and mysql2's named values that are not enumerable.
   if (prototype === null && 'rawJSON' in value) return value
-  if (parents.length === 1 && Object.getOwnPropertyNames(value).length > Object.keys(value).length) return value
+  if (walk.parents.length === 1 && Object.getOwnPropertyNames(value).length > Object.keys(value).length) return value
 
   const copy: Record<string, unknown> = { ...value }
-  for (const key in copy) if (isObject(copy[key])) copy[key] = copyOf(copy[key], parents)
+  for (const key in copy) if (isObject(copy[key])) copy[key] = copyOf(copy[key], walk)
   return prototype === Object.prototype ? copy : Object.setPrototypeOf(copy, prototype)
 }
 
 /** A subclass has a longer prototype chain than its built-in class. Unlike `instanceof`, that also holds in Jest's realm. */
-function copyOfBuiltIn(value: object, depth: number, parents: object[]): object {
+function copyOfBuiltIn(value: object, depth: number, walk: Walk): object {
   if (depth === 4 && Buffer.isBuffer(value)) return Buffer.from(value)
   if (depth === 3 && types.isTypedArray(value)) return value.slice()
   if (depth > 2) return value
 
-  if (Array.isArray(value)) return value.map(item => copyOf(item, parents))
+  if (Array.isArray(value)) return value.map(item => copyOf(item, walk))
   if (types.isDate(value) && Object.keys(value).length === 0) return new Date(value)
   if (types.isDataView(value)) return new DataView(value.buffer.slice(value.byteOffset, value.byteOffset + value.byteLength))
-  if (types.isSet(value)) return new Set(copyOf([...value], parents) as [])
-  return types.isMap(value) ? new Map(copyOf([...value], parents) as []) : value
+  if (types.isSet(value)) return new Set(copyOf([...value], walk) as [])
+  return types.isMap(value) ? new Map(copyOf([...value], walk) as []) : value
 }
 
 /** A loop over the names would be several times slower, and this runs for each object of a large document. */

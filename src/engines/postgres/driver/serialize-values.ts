@@ -1,0 +1,46 @@
+/** Makes a statement's values independent of the application's objects: see `copy-values.ts`. */
+import { copyValues } from '../../sql/pool/copy-values.js'
+import type { QueryClass, Wire } from './driver-query.js'
+
+type Serialize = (value: unknown) => unknown
+
+/** Copies each value, or has the driver serialize it if it cannot be copied. `Query` is of the driver that will send them. */
+export function fixedValues(values: readonly unknown[], Query: QueryClass): unknown[] {
+  let serialize: Serialize | undefined
+  return values.map(value =>
+    copyValues(value, shared => {
+      serialize ??= serializerOf(Query)
+      try {
+        return copyValues(serialize(shared))
+      } catch (error) {
+        // The driver reports the error when it is the statement's turn.
+        return {
+          toPostgres() {
+            throw error
+          },
+        }
+      }
+    }),
+  )
+}
+
+/**
+ * The driver's `prepareValue`. An application's pool may come from another copy of pg, with other defaults, and shows only its
+ * classes. But a query passes that function to `bind`. If that changes in the driver, values stay as they are.
+ */
+function serializerOf(Query: QueryClass): Serialize {
+  let found: Serialize = value => value
+  const skip = () => {}
+  const bind = ({ valueMapper = found }: { valueMapper?: Serialize }) => (found = valueMapper)
+  const wire = { stream: {}, parsedStatements: {}, submittedNamedStatements: {}, bind }
+  try {
+    new Query('SELECT $1', [null], skip).submit({
+      ...wire,
+      parse: skip,
+      describe: skip,
+      execute: skip,
+      sync: skip,
+    } as unknown as Wire)
+  } catch {}
+  return found
+}
