@@ -1,8 +1,14 @@
 /** Makes a statement's values independent of the application's objects: see `copy-values.ts`. */
 import { copyValues } from '../../sql/pool/copy-values.js'
+import type { Driver } from './driver.js'
 import type { QueryClass, Wire } from './driver-query.js'
 
 type Serialize = (value: unknown) => unknown
+
+/** The application's pool may come from another copy of pg, with other defaults. */
+export function queryClassOfPool(pool: object | undefined, driver: Driver): QueryClass {
+  return ((pool as { Client?: { Query?: unknown } } | undefined)?.Client?.Query ?? driver.Query) as QueryClass
+}
 
 /** Copies each value, or has the driver serialize it if it cannot be copied. `Query` is of the driver that will send them. */
 export function fixedValues(values: readonly unknown[], Query: QueryClass): unknown[] {
@@ -25,8 +31,8 @@ export function fixedValues(values: readonly unknown[], Query: QueryClass): unkn
 }
 
 /**
- * The driver's `prepareValue`. An application's pool may come from another copy of pg, with other defaults, and shows only its
- * classes. But a query passes that function to `bind`. If that changes in the driver, values stay as they are.
+ * The driver's `prepareValue`. A pool shows only the classes of its copy of pg, but a query passes that function to `bind`.
+ * If that changes in the driver, values stay as they are.
  */
 function serializerOf(Query: QueryClass): Serialize {
   let found: Serialize = value => value
