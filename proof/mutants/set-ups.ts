@@ -26,4 +26,15 @@ export const SET_UP_MUTANTS: readonly SourceMutant[] = [
       unit('a listener that has sent a statement late is called again'),
     ],
   ]),
+  ...mutantsOf('src/engines/mysql/driver/serialize-values.ts', [
+    [
+      'text-for-another-sql-mode',
+      "connection.escape('\\\\'), ",
+      '',
+      [
+        'test/rules/checked-out-clients.long.test.ts',
+        'a checked-out client, on MySQL escapes a waiting instance for the SQL mode in which it is sent',
+      ],
+    ],
+  ]),
 ]
