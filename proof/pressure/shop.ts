@@ -20,6 +20,11 @@ export type Visitor = <T>(work: () => Promise<T>) => Promise<T>
 
 /** A silent primary counts as dead after eight polls. On a busy machine, a healthy replica often misses the default timeout. */
 const SILENT_POLL_TIMEOUT_MS = 2_000
+/**
+ * After a gap of two intervals and timeouts, a process counts as frozen. Its next poll of the primary then lasts as long as the
+ * row's long timeout for connecting, and all requests wait for that. A busy machine must not cause such a gap.
+ */
+const SILENT_POLL_INTERVAL_MS = 6_000
 
 export class Shop {
   readonly tally = new Tally()
@@ -107,10 +112,12 @@ export class Shop {
   }
 
   #commonOptions(): object {
-    const pollTimeoutMs = this.row.condition.isPrimarySilent ? SILENT_POLL_TIMEOUT_MS : PATIENCE_MS
+    const polls = this.row.condition.isPrimarySilent
+      ? { pollTimeoutMs: SILENT_POLL_TIMEOUT_MS, pollIntervalMs: SILENT_POLL_INTERVAL_MS }
+      : { pollTimeoutMs: PATIENCE_MS }
     // Otherwise the machine's speed would decide whether a database has become idle while the other rows were opening.
     const idleAfterMs = LONG_TIMEOUT_MS
-    return { name: `shop-${this.servers.newId()}`, secret: SECRET, logger: QUIET, pollTimeoutMs, idleAfterMs }
+    return { name: `shop-${this.servers.newId()}`, secret: SECRET, logger: QUIET, ...polls, idleAfterMs }
   }
 
   async #mountMiddleware(db: Tidemark): Promise<void> {

@@ -2,10 +2,11 @@
  * The workload, which is the same for the plain pools and for Tidemark's. Locks and barriers bring about each situation, and
  * each scene notes a problem if its situation did not arise. Only the job takes a set time, because it must outlast timeouts.
  */
+import { setImmediate } from 'node:timers/promises'
 import { until } from '../../test/support/until.js'
 import { queueMsOf } from './row.js'
 import { ranOnPrimary, type Shop, type Visitor } from './shop.js'
-import { LONG_TIMEOUT_MS, type Pool, type Query } from './stack.js'
+import { LONG_TIMEOUT_MS, type Pool, type Query, type Rows } from './stack.js'
 
 const JOB_READS = 200
 const REPORTS = 100
@@ -47,17 +48,20 @@ export class Workload {
     await this.#shutdown()
   }
 
-  /** A job queues reads and reports all at once, outside a request. */
+  /** A job queues reads and reports without waiting for any, outside a request. */
   async #job(): Promise<void> {
     const { servers, row, pools, tally, report } = this.#shop
     const slowUntil = Date.now() + queueMsOf(row)
     const read = servers.slowReadUntil(slowUntil)
 
     const reads: Promise<unknown>[] = []
-    const reports = this.#times(REPORTS, () => {
+    const reports: Promise<Rows | undefined>[] = []
+    while (reports.length < REPORTS * this.#scale) {
       for (let n = 0; n < JOB_READS / REPORTS; n++) reads.push(tally.count("a job's read", pools.reader.query(read)))
-      return tally.count('a report', report(read))
-    })
+      reports.push(tally.count('a report', report(read)))
+      // The jobs of all rows together would block the event loop for seconds.
+      await setImmediate()
+    }
     await Promise.all([...reads, ...reports])
     if (Date.now() < slowUntil) tally.note("the job's queue did not outlast the timeouts")
 
