@@ -70,12 +70,13 @@ describeEachEngine('the read pool without an answer from the primary', servers =
       const early = asBearer()
       const waiting = [asBearer(() => driver.query(db.pool, WHERE)), author.run(() => driver.query(db.replica.pool, WHERE))]
       const served = [await settled(early, 'the early read')]
+      waiting.push(asBearer(() => driver.query(db.pool, WHERE)))
       served.push(await settled(asBearer(), 'a later read'), await settled(asBearer(inTransaction), 'a transaction'))
       return { waiting, served }
     })
 
     expect(served).toEqual(Array(3).fill({ node: 'replica', freshness: 'stale' }))
-    expect(await Promise.all(waiting)).toEqual([FRESH, [{ node: 'primary' }]])
+    expect(await Promise.all(waiting)).toEqual([FRESH, [{ node: 'primary' }], FRESH])
     await expect.poll(() => asBearer()).toEqual(FRESH)
   })
 
