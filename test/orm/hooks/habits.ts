@@ -11,7 +11,7 @@ type Wrapper = ((...args: unknown[]) => unknown) & { isCounting?: boolean }
 
 /** Far more calls than the pools have connections. A listener that loops stops here. */
 const MAX_CALLS = 100
-/** Enough calls for a loop to return to each of its connections several times. */
+/** How long a loop goes on after it has been logged. */
 const LOOP_CALLS = 30
 const BAD_SETTING = 'SET no_such_setting = 1'
 
@@ -159,8 +159,11 @@ function testSetUp(servers: Servers, apps: Apps): void {
 function testWorkOfListeners(servers: Servers, apps: Apps): void {
   const { sql } = servers
 
-  /** Adds a listener whose first `maxCalls` calls also leave state through the pool. Resolves when its calls have paused. */
-  async function runListener(maxCalls: number, setUp: (connection: Connection) => Promise<unknown>) {
+  /** Adds a listener whose calls also leave state through the pool, as long as `goesOn`. Resolves when its calls have paused. */
+  async function runListener(
+    goesOn: (calls: number, lines: string[]) => boolean,
+    setUp: (connection: Connection) => Promise<unknown>,
+  ) {
     const app = await apps.attached()
     const calls: Promise<unknown>[] = []
     let isOver = false
@@ -169,7 +172,7 @@ function testWorkOfListeners(servers: Servers, apps: Apps): void {
       await Promise.allSettled(calls)
     })
     await app.listen(connection => {
-      const startsWork = calls.length < maxCalls
+      const startsWork = goesOn(calls.length, app.lines)
       // A replica refuses a write, and TypeORM's row of the table closes its first connections.
       const sent = setUp(connection).catch(() => {})
       calls.push(sent.then(() => startsWork && !isOver && app.query(sql.leaveState)))
@@ -188,7 +191,10 @@ function testWorkOfListeners(servers: Servers, apps: Apps): void {
     (await Promise.all(Array.from({ length: 5 }, () => app.query(text)))).flat()
 
   test('work that a listener starts leaves no state to others, and every connection keeps its setup', async () => {
-    const { app } = await runListener(MAX_CALLS, connection => send(connection, sql.setZone))
+    const { app } = await runListener(
+      calls => calls < MAX_CALLS,
+      connection => send(connection, sql.setZone),
+    )
 
     expect(await onAllConnections(app, sql.findState)).toEqual([])
     expect(await onAllConnections(app, sql.noon)).toEqual(Array(5).fill({ node: 'primary', noon: '20' }))
@@ -197,10 +203,18 @@ function testWorkOfListeners(servers: Servers, apps: Apps): void {
   test("a listener's write is never replayed, and the log names the loop once", async () => {
     // A replay would not call the listener, which would then come to rest.
     const insert = (connection: Connection) => send(connection, `INSERT INTO notes VALUES (${newId()})`)
-    const { app, calls } = await runListener(LOOP_CALLS, insert)
+    const namesLoop = (line: string) => line.includes('runs in a loop')
+    // Each new connection starts a chain of calls, and the log waits for a chain that returns to one of its connections.
+    // How many calls that takes depends on the order in which the pool hands them out.
+    let callsAtLog = Infinity
+    const goesOn = (calls: number, lines: string[]) => {
+      if (lines.some(namesLoop)) callsAtLog = Math.min(callsAtLog, calls)
+      return calls < callsAtLog + LOOP_CALLS
+    }
+    const { app, calls } = await runListener(goesOn, insert)
 
-    await expect.poll(() => calls.length).toBeGreaterThan(LOOP_CALLS)
-    expect(app.lines.filter(line => line.includes('runs in a loop'))).toHaveLength(1)
+    await expect.poll(() => calls.length - callsAtLog).toBeGreaterThanOrEqual(LOOP_CALLS)
+    expect(app.lines.filter(namesLoop)).toHaveLength(1)
   })
 
   // On PostgreSQL, the client that a listener gets takes no statement after its release.
@@ -211,7 +225,7 @@ function testWorkOfListeners(servers: Servers, apps: Apps): void {
       for (let trip = 0; trip < 5; trip++) await servers.cluster.query('primary', 'SELECT 1')
       await send(connection, sql.setZone)
     }
-    const { app } = await runListener(10, setLate)
+    const { app } = await runListener(calls => calls < 10, setLate)
 
     await expect.poll(() => app.query(sql.noon)).toEqual([{ node: 'primary', noon: '20' }])
   })
