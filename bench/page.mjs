@@ -5,14 +5,12 @@
 //   npm run --silent bench -- unleash-cost --json > docs/data/unleash-cost.json
 //   npm run --silent bench -- relief --rate 120 --json > docs/data/relief.json
 //   npm run --silent bench -- primary --json > docs/data/primary.json
-//   npm run --silent bench -- outage --json > docs/data/outage.json
 //   npm run --silent bench -- overhead --json > docs/data/overhead.json
 //   npm run --silent bench -- overhead --engine mysql --json > docs/data/overhead-mysql.json
 //   npm run --silent bench -- entries --json > docs/data/entries.json
 //   npm run --silent bench -- fleet --json > docs/data/fleet.json
 //   npm run --silent bench -- latest --json > docs/data/latest.json
 //   npm run --silent bench -- proxy --json > docs/data/proxy.json
-//   npm run --silent bench -- clients --json > docs/data/clients.json
 import { readFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { MIN_PROCESSES } from '../.tmp/bench/unleash/cost/result.js'
@@ -20,17 +18,13 @@ import { costSentence, costs, tables as costTables } from '../.tmp/bench/unleash
 import { image as unleashImage, picture as unleashPicture } from '../.tmp/bench/unleash/picture.js'
 import { savingSentence, tables as unleashTables } from '../.tmp/bench/unleash/tables.js'
 import { tables as latestTables } from './latest/tables.mjs'
-import { picture as outagePicture } from './outage/picture.mjs'
-import { tables as outageTables } from './outage/tables.mjs'
 import { entries, fleet, measuredOn, overhead, primary, where, withBlock } from './page/blocks.mjs'
 import { coordination, cpuInNode, headroom, polling } from './page/summaries.mjs'
-import { clientsTable, proxyTables } from './proxy/tables.mjs'
+import { proxyTables } from './proxy/tables.mjs'
 import { picture as reliefPicture } from './relief/picture.mjs'
 import { tables as reliefTables } from './relief/tables.mjs'
 
 process.chdir(fileURLToPath(new URL('../docs', import.meta.url)))
-
-const OUTAGE_IMAGE = '![The time of a write in each second, while a replica dies and later lags](../docs/pictures/outage.svg)'
 
 const RELIEF_IMAGE = "![The primary's load with each approach, at 30 ms and 3 s of replication lag](pictures/relief.svg)"
 
@@ -40,14 +34,12 @@ const TABLES = {
   'unleash-cost': result => costTables(withoutBaseline(result, 'series')),
   relief: result => reliefTables(withLag(result)),
   primary,
-  outage: result => `${OUTAGE_IMAGE}\n\n${outageTables(result)}`,
   overhead,
   'overhead-mysql': overhead,
   entries,
   fleet,
   latest: latestTables,
   proxy: proxyTables,
-  clients: clientsTable,
 }
 
 /** Likewise for docs/performance.md. */
@@ -89,25 +81,21 @@ function fill(page, name, text) {
   console.log(`${page}, ${name}:\n\n${text}\n`)
 }
 
-const hasCosts = resultOf('unleash-cost').processes >= MIN_PROCESSES
-const publishable = blocks => Object.entries(blocks).filter(([name]) => hasCosts || name !== 'unleash-cost')
+if (resultOf('unleash-cost').processes < MIN_PROCESSES) {
+  throw new Error(
+    `docs/data/unleash-cost.json has fewer than ${MIN_PROCESSES} processes per mode. Run unleash-cost without --rounds`,
+  )
+}
 
-for (const [name, format] of publishable(TABLES)) {
+for (const [name, format] of Object.entries(TABLES)) {
   const result = resultOf(name)
   fill('../bench/README.md', name, `${format(result)}\n\n${where(result, `../docs/data/${name}.json`)}`)
 }
-for (const [name, format] of publishable(SUMMARIES)) {
+for (const [name, format] of Object.entries(SUMMARIES)) {
   const result = resultOf(name)
   fill('performance.md', name, `${format(result)}\n\n${where(result, `data/${name}.json`)}`)
 }
-if (hasCosts) fill('../README.md', 'saving', trade(resultOf('unleash'), resultOf('unleash-cost')))
+fill('../README.md', 'saving', trade(resultOf('unleash'), resultOf('unleash-cost')))
 fill('../README.md', 'unleash', headline(resultOf('unleash'), resultOf('unleash-cost')))
 writeFileSync('pictures/unleash.svg', unleashPicture(resultOf('unleash')))
 writeFileSync('pictures/relief.svg', reliefPicture(withLag(resultOf('relief'))))
-writeFileSync('pictures/outage.svg', outagePicture(resultOf('outage')))
-
-if (!hasCosts) {
-  console.error(
-    `docs/data/unleash-cost.json has fewer than ${MIN_PROCESSES} processes per mode, so its tables and the README's opening were not updated. Run unleash-cost again.`,
-  )
-}

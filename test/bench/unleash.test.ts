@@ -104,6 +104,6 @@ test("the README's costs are relative to the unchanged application, and a satura
     return costSentence(costResult(rounds))
   }
 
-  expect(sentence(0.4)).toMatch(/saved 2\.5 ms.* paid 2\.8 ms.* 50 % more \(40 to 70 % in 3 .* 28 ms instead of 20,.* 2 cores/s)
-  expect(sentence(0.9)).toMatch(/in 3 processes\)\.$/)
+  expect(sentence(0.4)).toMatch(/saved 2\.5 ms.* paid 2\.8 ms.* 50 % more \(40 to 70 %\).* 28 ms instead of 20,.* 2 cores/s)
+  expect(sentence(0.9)).toMatch(/of 3 processes\.$/)
 })

@@ -13,8 +13,9 @@ const whole = (figure: Figure | null) => (figure === null ? 'saturated' : withRa
 const tenths = (value: number) => (Math.round(value * 10) / 10).toFixed(1)
 
 /** A difference can be negative, and a dash before a minus sign is hard to read. */
-function ms({ median, min, max }: Figure): string {
-  return min === max ? tenths(median) : `${tenths(median)} (${tenths(min)} to ${tenths(max)})`
+function ms({ median, min, max }: Figure, unit = ''): string {
+  const range = min === max ? '' : ` (${tenths(min)} to ${tenths(max)})`
+  return `${tenths(median)}${unit}${range}`
 }
 
 const TRADE: readonly Column[] = [
@@ -47,8 +48,8 @@ export function costSentence({ series, machine, processes }: Result): string {
   const [plain, sessions] = [named(rows, PLAIN), named(rows, 'sessions')]
   const { median, min, max } = sessions.mainThreadCpu
   const cpu = [
-    `Per request, the primary saved ${tenths(sessions.primarySavesMs.median)} ms of CPU, and the application paid ${tenths(sessions.appPaysMs.median)} ms:`,
-    `its main thread needed ${percent(median - 1)} more (${count((min - 1) * 100)} to ${percent(max - 1)} in ${processes} processes).`,
+    `Per request, the primary saved ${ms(sessions.primarySavesMs, ' ms')} of CPU, and the application paid ${ms(sessions.appPaysMs, ' ms')}.`,
+    `Its main thread needed ${percent(median - 1)} more (${count((min - 1) * 100)} to ${percent(max - 1)}). These are the medians and ranges of ${processes} processes.`,
   ].join('\n')
   if (plain.readMs === null || sessions.readMs === null) return cpu
 
