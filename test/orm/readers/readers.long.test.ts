@@ -276,6 +276,19 @@ describeRule('readers', { replicas: 2, except, schema }, servers => {
       expect(db.partsForAdapter().core.nodes.map(({ node }) => node.balanced)).toEqual([false, true])
     })
 
+    test('each entry of replicas completes the reader at its index', async () => {
+      const writer = await knex('primary')
+      const readers = [await knex(REPLICA, { max: 2 }), await knex(SECOND, { max: 3 })]
+      const db = await writer.attach(options(readers, { replicas: [{ balanced: false }, { balanced: true }] }))
+
+      await expectOn(REPLICA, readers[0])
+      const [, ...replicas] = db.partsForAdapter().core.nodes
+      expect(replicas.map(({ node }) => ({ max: node.connectionsFor?.(), balanced: node.balanced }))).toEqual([
+        { max: 2, balanced: false },
+        { max: 3, balanced: true },
+      ])
+    })
+
     test("Sequelize's writer may still write in a readOnly transaction", async () => {
       const writer = await sequelize('primary')
       await writer.attach(options([await sequelize(REPLICA)]))
