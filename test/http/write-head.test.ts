@@ -127,7 +127,7 @@ describe.each([
 ])('HTTP/$version', ({ version, create, send }) => {
   const servers = [create(respond), create(readYourWrites(db)(respond))]
   beforeAll(() => Promise.all(servers.map(server => once(server.listen(0, '127.0.0.1'), 'listening'))))
-  afterAll(() => Promise.all(servers.map(server => once(server.close(), 'close'))))
+  afterAll(() => Promise.all(servers.map(server => new Promise(closed => server.close(closed)))))
 
   test.for(FORMS.filter(form => version === 1 || !form.isHttp1Only))('$name', async form => {
     for (const method of ['GET', 'POST']) {
