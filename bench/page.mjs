@@ -1,7 +1,7 @@
 // Writes the figures and charts of bench/README.md, docs/performance.md and the README, from the results in docs/data.
 // `npm run build:bench && node bench/page.mjs`. It prints the tables, too. To measure the results again first:
 //
-//   npm run --silent bench -- unleash --json > docs/data/unleash.json
+//   npm run --silent bench -- unleash --rounds 3 --json > docs/data/unleash.json
 //   npm run --silent bench -- unleash-cost --json > docs/data/unleash-cost.json
 //   npm run --silent bench -- relief --rate 120 --json > docs/data/relief.json
 //   npm run --silent bench -- primary --json > docs/data/primary.json
