@@ -66,13 +66,13 @@ const trade = (saved, paid) => `${savingSentence(saved)}\n${costSentence(without
 /** The README's chart, and the benchmark that each of its figures comes from. */
 function headline(saved, paid) {
   const rounds = saved.rounds === 1 ? 'one round' : `${saved.rounds} rounds`
-  const setupOfCosts = measuredOn(paid) === measuredOn(saved) ? 'with the same setup' : `with ${measuredOn(paid)}`
+  const setupOfCosts = measuredOn(paid) === measuredOn(saved) ? 'on the same machine' : `with ${measuredOn(paid)}`
   return [
     unleashImage(saved, 'docs/pictures/unleash.svg'),
     '',
-    `The chart and the saving above come from [\`npm run bench -- unleash\`](bench/README.md#unleash), in ${rounds}:`,
+    `The chart and the primary's percentages come from [\`npm run bench -- unleash\`](bench/README.md#unleash), in ${rounds}:`,
     `${measuredOn(saved)}.`,
-    `The application's cost comes from [\`npm run bench -- unleash-cost\`](docs/performance.md#offload-and-latency), ${setupOfCosts}.`,
+    `The figures per request come from [\`npm run bench -- unleash-cost\`](docs/performance.md#offload-and-latency), ${setupOfCosts}.`,
   ].join('\n')
 }
 
