@@ -33,6 +33,6 @@ export function keepLease<L extends Lease, K extends L>(
   inFlight: InFlight<L>,
 ): KeptLease<L, K> {
   const kept = link.keep(lease)
-  node.inFlight++
+  node.noteWorkStarted()
   return { node, lease, kept, use: inFlight.enter(node, kept, false) }
 }

@@ -279,7 +279,7 @@ export class Transaction<L extends Lease, K extends L = L> {
 
   /** Gives the connection back. Call it once. `discard`: the connection is closed, not reused. Default false. */
   release(discard = false): void {
-    this.node.inFlight--
+    this.node.noteWorkEnded()
     this.#host.inFlight.leave(this.#use)
     this.#record.letGo()
     this.lease.release(discard || this.#isLost)
