@@ -6,10 +6,11 @@ const BENCHMARKS = {
   relief: () => import('./relief.mjs'),
   primary: () => import('./primary.mjs'),
   outage: () => import('./outage.mjs'),
-  // `npm run bench` compiles these three from bench/unleash and bench/overhead.
+  // `npm run bench` compiles these four from their folders in bench.
   unleash: () => import('../.tmp/bench/unleash/run.js'),
   'unleash-cost': () => import('../.tmp/bench/unleash/cost/run.js'),
   overhead: () => import('../.tmp/bench/overhead/run.js'),
+  counts: () => import('../.tmp/bench/counts/run.js'),
   latest: () => import('./latest.mjs'),
   entries: () => import('./entries.mjs'),
   fleet: () => import('./fleet.mjs'),
@@ -22,9 +23,10 @@ const BENCHMARKS = {
 const ONLY_FOR = {
   engine: ['overhead'],
   rounds: ['unleash', 'unleash-cost', 'relief', 'primary', 'overhead', 'proxy'],
-  only: ['unleash', 'relief', 'primary', 'outage', 'overhead', 'fleet', 'clients'],
+  only: ['unleash', 'relief', 'primary', 'outage', 'overhead', 'counts', 'fleet', 'clients'],
   rate: ['unleash', 'unleash-cost', 'relief', 'primary', 'outage'],
-  baseline: ['unleash', 'unleash-cost', 'overhead'],
+  baseline: ['unleash', 'unleash-cost', 'overhead', 'counts'],
+  functions: ['counts'],
   keep: ['unleash', 'unleash-cost'],
   'dry-run': ['unleash'],
 }
@@ -40,6 +42,7 @@ Benchmarks:
   primary       The CPU added to the primary: with views, policies and triggers, in a dry run, and at 3 s lag (on Linux)
   outage        Write times, failed and stale pages while a replica is unhealthy, and in a switchover (on Linux)
   overhead      The CPU that Tidemark takes in Node, relative to the driver's own pool (on Linux)
+  counts        Tidemark's functions, calls and allocated bytes per operation. It needs no quiet machine
   latest        The replicas' share of reads with the guarantee latest, under steady writes (on Linux)
   entries       The primary's CPU for the entries of commit wait, by its number of connections (on Linux)
   fleet         The primary's CPU for the polls and checks of each active process (on Linux)
@@ -52,13 +55,14 @@ Options:
       --engine E   overhead only: postgres or mysql. Default postgres
       --rounds N   unleash, unleash-cost, relief, primary, overhead, proxy: how often each variant is measured
                    In unleash-cost, each round has new processes. Default 3
-      --only TEXT  unleash, relief, primary, outage, overhead, fleet, clients: just the rows whose names contain TEXT; may be repeated
+      --only TEXT  unleash, relief, primary, outage, overhead, counts, fleet, clients: just the rows whose names contain TEXT; may be repeated
       --rate N     unleash, unleash-cost, relief, primary, outage: pages a second. Lower it if a time is given as 'saturated'
+      --functions  counts only: also list the calls of each function, with its source file
       --json       Print one JSON object
   -h, --help       Show this
 
 Options of unleash and unleash-cost:
-      --baseline TARBALL  Also measure this other build of Tidemark. overhead takes it too, also several times
+      --baseline TARBALL  Also measure this other build of Tidemark. overhead and counts take it too, also several times
       --keep FOLDER       Install below FOLDER, and keep the installation for the next run
       --dry-run           unleash only: compare each mode's dry run with the share that the replica then serves
 
@@ -94,6 +98,7 @@ function parsed() {
         rate: { type: 'string' },
         only: { type: 'string', multiple: true },
         baseline: { type: 'string', multiple: true },
+        functions: { type: 'boolean' },
         keep: { type: 'string' },
         'dry-run': { type: 'boolean' },
         help: { type: 'boolean', short: 'h', default: false },
@@ -123,15 +128,16 @@ for (const [option, names] of Object.entries(ONLY_FOR)) {
 const rounds = wholeNumber('--rounds', values.rounds, 1, 100)
 const rate = wholeNumber('--rate', values.rate, name.startsWith('unleash') ? 5 : 50, 10_000)
 const engine = oneOf('--engine', values.engine, ['postgres', 'mysql'])
-const { quick, only, baseline: baselines = [], keep, 'dry-run': dryRun } = values
+const { quick, only, baseline: baselines = [], keep, 'dry-run': dryRun, functions: listsFunctions } = values
 const [baseline] = baselines
 for (const tarball of baselines) {
   if (!existsSync(tarball)) refuse(`--baseline is a tarball from 'npm pack', but '${tarball}' does not exist`)
 }
-if (baselines.length > 1 && name !== 'overhead') refuse(`${name} takes one --baseline, not ${baselines.length}`)
+if (baselines.length > 1 && name.startsWith('unleash')) refuse(`${name} takes one --baseline, not ${baselines.length}`)
 if (dryRun && (baseline ?? rounds ?? rate) !== undefined) refuse('--dry-run takes no --baseline, --rounds or --rate')
 const { run } = await BENCHMARKS[name]()
 const progress = text => process.stderr.isTTY && process.stderr.write(`\r\x1b[K${text}`)
-const { result, table } = await run({ quick, engine, rounds, rate, only, baseline, baselines, keep, dryRun, progress })
+const options = { quick, engine, rounds, rate, only, baseline, baselines, keep, dryRun, listsFunctions, progress }
+const { result, table } = await run(options)
 progress('')
 console.log(values.json ? JSON.stringify(result) : table)
