@@ -36,6 +36,26 @@ export const TWO_POOLS_MUTANTS: readonly SourceMutant[] = [
     ['every-pool-leaves-silent-primary', "options.side !== 'replica' || ", '', LONG_SILENCE],
     ['author-fails-for-silence', 'lowersFence || ', 'true || ', LONG_SILENCE],
   ]),
+  ...mutantsOf('src/core/read/read-failures.ts', [
+    [
+      'timed-out-report-loads-primary',
+      'isReadable(node, undefined) ? error : failure',
+      'failure',
+      queued("reports of 500 ms get the application's timeout, and not the primary"),
+    ],
+    [
+      'timed-out-report-skips-replica',
+      'ladder.some(fallsBackToPrimary) && this.#dependsOn([node], walk)',
+      'true',
+      queued('a report that has timed out tries the other replica'),
+    ],
+    [
+      'report-fails-for-silent-replica',
+      'await untilAborted(context.monitor.poll(node), signal)',
+      '',
+      queued('a report leaves a silent replica, even if it times out before a poll does'),
+    ],
+  ]),
   ...mutantsOf('src/core/routing/overload.ts', [
     [
       'report-leaves-slow-queue',
@@ -47,7 +67,7 @@ export const TWO_POOLS_MUTANTS: readonly SourceMutant[] = [
       'report-waits-for-transactions',
       ' && connections.readsOn(replica).length > 0',
       '',
-      queued('a report leaves a pool that transactions have filled, because they may be waiting for it'),
+      queued('by default, a report leaves a pool that transactions have filled, because they may be waiting for it'),
     ],
   ]),
   ...mutantsOf('src/engines/sql/database.ts', [

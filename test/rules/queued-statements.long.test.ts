@@ -10,9 +10,15 @@ const SETTINGS = { postgres: ['SET ROLE pg_monitor', "SET TIME ZONE 'Asia/Tokyo'
 const except = { PgBouncer: 'no statement reaches it' }
 
 /** A session's client that has no connection yet. */
-async function checkOut(servers: Servers) {
+async function checkOut(servers: Servers, limits = {}) {
   const { engine } = servers
-  const options = { ...PATIENT, secret: 'a secret of enough bytes', pool: ONE_CONNECTION[engine], logger: { warn() {} } }
+  const options = {
+    ...PATIENT,
+    ...limits,
+    secret: 'a secret of enough bytes',
+    pool: ONE_CONNECTION[engine],
+    logger: { warn() {} },
+  }
   const { db, close } = await APPLICATIONS.library({ servers, options, login: undefined, ormOptions: {} })
   const client = await DRIVERS[engine].checkOut(db.session().pool)
   onTestFinished(async () => {
@@ -37,7 +43,7 @@ async function checkOut(servers: Servers) {
     for (const result of results) expect(result).toEqual(results[0])
   }
 
-  return { client, expectAllToFail, query: (sql: string) => () => client.query(sql) }
+  return { db, client, expectAllToFail, query: (sql: string) => () => client.query(sql) }
 }
 
 describeRule('statements fail with the one before them that got no connection', { except }, servers => {
@@ -86,5 +92,28 @@ describeRule('statements fail with the one before them that got no connection', 
     const results = await Promise.allSettled(['INSERT INTO missing VALUES (1)', 'SELECT 1'].map(client.query))
 
     expect(results.map(({ status }) => status)).toEqual(['rejected', 'fulfilled'])
+  })
+
+  test("a hinted report gets the timeout of a healthy replica's queue, while another read moves to the primary", async () => {
+    const { db } = await checkOut(servers, { connectTimeoutMs: 3_000 })
+    const where = `SELECT port FROM ${servers.here}`
+    const rungOf = async (sql: string) => {
+      const session = db.session()
+      await session.query(sql)
+      return session.lastOutcome?.rung
+    }
+    await until(async () => (await rungOf(`/* tidemark: replica */ ${where}`)) === 'replica', 'the replica serves')
+
+    // A single read that keeps the replica's only connection.
+    const endRead = await new Promise<() => void>(onSent => {
+      void db.core.executor.read('eventual', { on: 'replica' }, async lease => {
+        await new Promise<void>(onSent)
+        lease.release()
+        return { result: undefined }
+      })
+    })
+    const endings = await Promise.all([rungOf(`/* tidemark: replica */ ${where}`).catch(String), rungOf(where)]).finally(endRead)
+
+    expect(endings).toEqual([expect.stringMatching(/timeout|no connection/i), 'primary'])
   })
 })

@@ -19,7 +19,8 @@
  * For the same reason, a read outwaits the default limit for connecting, as it would in a plain pool. That does not depend on
  * the ladder, because a limit for the primary says nothing about a replica. The wait ends in two cases:
  *
- * - The application has set a timeout: one for connections, or `turnMs`, with which it sheds load.
+ * - The application has set a timeout: one for connections, or `turnMs`, with which it sheds load. A report then tries the
+ *   other replicas, and gets the timeout's error rather than the primary (`read/read-failures.ts`).
  * - The queue stands still, because transactions that wait for this read may hold all connections. A report must not move to the
  *   primary just because other reports are slow, so it stays as long as any single read is running there.
  */
@@ -122,6 +123,14 @@ export class Overload {
     const isBehindReads = isForReplicas && connections.readsOn(replica).length > 0
     const advancedAt = isBehindReads ? this.#clock.now() : (this.#advancedAt.get(replica) ?? requestedAt)
     return advancedAt - requestedAt > PATIENCE_STEPS * STEP_MS
+  }
+
+  /** Whether the application's timeout has ended a wait, begun at `requestedAt`, in a queue that does not stand still. */
+  hasTimedOutInTurn(replica: Node, requestedAt: number, connections: Connections): boolean {
+    // Half of the limit tells a timeout from a quick refusal, even if the driver's timer fires early.
+    const hasTimedOut = replica.waitLimitMs !== undefined && this.#clock.now() - requestedAt > replica.waitLimitMs / 2
+    const hasAdvanced = (this.#advancedAt.get(replica) ?? requestedAt) > requestedAt
+    return hasTimedOut && (hasAdvanced || connections.readsOn(replica).length > 0)
   }
 
   /** Times a read that is sent to `node` now. `left`: the overloaded replica that it has left. Call the result at its end. */

@@ -27,7 +27,7 @@ async function opened(config: Partial<SimulatedDatabaseConfig> = {}) {
   )
   db.core.cluster.node('a').connectionsFor = () => 10
 
-  /** Resolves to the node that has served, or to the error's code. */
+  /** Resolves to the node that has served, or to the error's code or class. */
   const read = (ms: number, options: RouteOptions = {}, scope: 'eventual' | ReturnType<typeof db.session> = 'eventual') =>
     db.core.executor
       .read(scope, options, async (lease, node) => {
@@ -35,11 +35,11 @@ async function opened(config: Partial<SimulatedDatabaseConfig> = {}) {
         lease.release()
         return { result: node.id }
       })
-      .catch(error => error.code)
+      .catch(error => error.code ?? error.constructor.name)
   const job = async (count: number, ms: number, options?: RouteOptions) =>
     new Set(await Promise.all(Array.from({ length: count }, () => read(ms, options))))
 
-  return { db, simulation, during, read, job }
+  return { db, cluster, simulation, during, read, job }
 }
 
 test.each([
@@ -71,8 +71,44 @@ test.each([
   expect(await during(() => job(count, ms, REPORT))).toEqual(new Set(['b']))
 })
 
-test('a report leaves a pool that transactions have filled, because they may be waiting for it', async () => {
-  const { db, simulation, during, read } = await opened()
+async function withTimeout(connectTimeoutMs: number, config: Partial<SimulatedDatabaseConfig> = {}) {
+  const world = await opened({ connectTimeoutMs, ...config })
+  for (const node of world.db.core.cluster.nodes) node.waitLimitMs = connectTimeoutMs
+  return world
+}
+
+test.each([500, 12_000])("reports of %i ms get the application's timeout, and not the primary", async ms => {
+  const { during, job } = await withTimeout(4_000)
+
+  expect(await during(() => job(200, ms, REPORT))).toEqual(new Set(['b', 'PoolTimeoutError']))
+})
+
+test('a report that has timed out tries the other replica', async () => {
+  const { db, during, job, read } = await withTimeout(4_000, { nodes: [{ id: 'a' }, { id: 'b', weight: 100 }, { id: 'c' }] })
+
+  const endings = await during(() => Promise.all([job(10, 12_000, REPORT), read(0, REPORT)]))
+
+  expect(endings).toEqual([new Set(['b']), 'c'])
+  expect(db.core.stats().reads.reroutes).toEqual({ busy: 1 })
+})
+
+test('a report leaves a silent replica, even if it times out before a poll does', async () => {
+  const { cluster, simulation, during, job, read } = await withTimeout(300)
+  const afterSilence = () => {
+    cluster.network.cut('router', 'b')
+    return read(0, REPORT)
+  }
+
+  const [, report] = await during(() => Promise.all([job(10, 3_000, REPORT), simulation.sleep(500).then(afterSilence)]))
+
+  expect(report).toBe('a')
+})
+
+test.each([
+  ['by default', () => opened()],
+  ['with a timeout', () => withTimeout(4_000)],
+])('%s, a report leaves a pool that transactions have filled, because they may be waiting for it', async (_, open) => {
+  const { db, simulation, during, read } = await open()
   const report = simulation.sleep(1_000).then(() => read(0, REPORT))
 
   await during(() => Promise.all(Array.from({ length: 10 }, () => db.session().transaction(() => report, { readOnly: true }))))
