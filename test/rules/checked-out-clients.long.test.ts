@@ -72,6 +72,17 @@ function sendersOf(engine: Engine, { raw }: Client): Record<string, Send> {
   }
 }
 
+type Night = { room: number; code: Counter }
+type Wrapper = (sql: string, values: [Night]) => [sql: string, values?: unknown[]][]
+
+/** The statements that a wrapper of mysql2's `query` sends for an INSERT of the code 1, and the codes that they save. */
+const WRAPPERS: [habit: string, wrapper: Wrapper, codes: string[]][] = [
+  ['sends a setting first', (sql, values) => [["SET @actor = 'ann'"], [sql, values]], ['1']],
+  ['changes the SQL', (_, values) => [['INSERT INTO nights SET ?, night = NOW()', values]], ['1 with a night']],
+  ['replaces a value', (sql, [row]) => [[sql, [{ ...row, code: new Counter().set(2) }]]], ['2']],
+  ['changes a row in place', (sql, [row]) => [[sql, [Object.assign(row, { code: 3 })]]], ['3']],
+]
+
 describeRule('a checked-out client', { except, schema }, servers => {
   const { engine } = servers
   const driver = DRIVERS[engine]
@@ -233,6 +244,31 @@ describeRule('a checked-out client', { except, schema }, servers => {
       const rows = await client.query(`SELECT CONCAT(HOUR(night), '/', code + 0) AS saved FROM nights WHERE room = ${row.room}`)
       expect(rows.map(({ saved }) => String(saved))).toEqual(['5/1', '5/2', '5/3'])
       client.release()
+    })
+
+    test.for(WRAPPERS)('saves a waiting instance through a wrapper of query() that %s', async ([, wrapper, codes]) => {
+      const db = await open(servers)
+      ;(db.pool as mysql.Pool).on('connection', connection => {
+        const query = connection.query.bind(connection) as (...args: unknown[]) => unknown
+        const wrapped = (input: unknown, ...others: unknown[]) => {
+          if (input !== 'INSERT INTO nights SET ?') return query(input, ...others)
+
+          const statements = wrapper(input, others[0] as [Night])
+          const [sql, values] = statements.pop()!
+          for (const earlier of statements) query(...earlier, () => {})
+          return query(sql, values, others[1])
+        }
+        Object.assign(connection, { query: wrapped })
+      })
+      const client = await driver.checkOut(db.session().pool)
+      const room = newId()
+
+      const insert = () => sendersOf(engine, client).query!('INSERT INTO nights SET ?', [{ room, code: new Counter().set(1) }])
+      await Promise.all([client.query('DO 1'), insert()])
+
+      const rows = await client.query(`SELECT code, night FROM nights WHERE room = ${room}`)
+      client.release()
+      expect(rows.map(({ code, night }) => (night ? `${code} with a night` : String(code)))).toEqual(codes)
     })
 
     test('escapes a waiting instance for the SQL mode in which it is sent', async () => {

@@ -3,14 +3,19 @@
  *
  * The text of a `query` depends on its connection, which may not be known yet. A text that is escaped for another SQL mode would
  * be open to injection. So the text is used only on a connection with the same rules, and any other formats the values itself.
+ *
+ * A wrapper of the connection's `query` may send statements of its own, or change the SQL or the values. The driver formats those too.
  */
 import type { Connection } from 'mysql2'
-import { copyValues } from '../../sql/pool/copy-values.js'
+import { copyValues, isObject } from '../../sql/pool/copy-values.js'
 import type { Driver } from './driver.js'
 
 type Statement = { sql: string; values: unknown; namedPlaceholders?: boolean | undefined }
 type Format = (sql: string, values: unknown, namedPlaceholders?: boolean) => string
 type Formatter = { format: Format; _resolveNamedPlaceholders?(statement: Statement): void }
+
+/** The values, the rows of a bulk insert, one row, and a list in it. The limit ends a list that contains itself. */
+const MAX_LIST_DEPTH = 4
 
 /** Runs `send`, which calls `query` of the connection. The driver and its tracers get the statement with its placeholders. */
 export type WithText = <R>(connection: Connection, send: () => R) => R
@@ -21,8 +26,9 @@ export function formatNow(formatter: Connection, statement: Statement): WithText
   const rules = rulesOf(formatter, own.format)
   let text: () => string
   try {
-    own._resolveNamedPlaceholders?.(statement)
-    const sql = own.format(statement.sql, statement.values, statement.namedPlaceholders)
+    const positional = { ...statement }
+    own._resolveNamedPlaceholders?.(positional)
+    const sql = own.format(positional.sql, positional.values, positional.namedPlaceholders)
     text = () => sql
   } catch (error) {
     text = throwing(error)
@@ -30,16 +36,52 @@ export function formatNow(formatter: Connection, statement: Statement): WithText
 
   return (connection, send) => {
     const sender = connection as Formatter
-    const { format } = sender
+    const { format, _resolveNamedPlaceholders: resolve } = sender
+    // Taken now, because the application's changes since its call must not count, whereas a wrapper's must.
+    const forms = [partsOf(statement)]
+    const isOwn = (other: Statement) => forms.some(form => areSame(form, partsOf(other)))
+
+    // The driver turns named values into a list before it formats them.
+    sender._resolveNamedPlaceholders = other => {
+      const hasOwnNames = !Array.isArray(other.values) && isOwn(other)
+      resolve?.call(connection, other)
+      if (hasOwnNames) forms.push(partsOf(other))
+    }
     // A busy connection formats for both SQL modes, so the rules are compared on each call.
-    sender.format = (...args) =>
-      rulesOf(connection, format).every((rule, at) => rule === rules[at]) ? text() : format.apply(connection, args)
+    sender.format = (sql, values, ...others) => {
+      const hasText = isOwn({ sql, values }) && areSame(rulesOf(connection, format), rules)
+      return hasText ? text() : format.call(connection, sql, values, ...others)
+    }
+
     try {
       return send()
     } finally {
-      sender.format = format
+      Object.assign(sender, { format, _resolveNamedPlaceholders: resolve })
     }
   }
+}
+
+/** A flat list that differs once a value, or a field of one, is replaced. It calls no getter or serializer. */
+function partsOf({ sql, values }: Statement): unknown[] {
+  const parts: unknown[] = [sql]
+  const add = (value: unknown, depth: number) => {
+    if (Array.isArray(value) && depth < MAX_LIST_DEPTH) {
+      parts.push(value.length)
+      for (const item of value) add(item, depth + 1)
+      return
+    }
+
+    parts.push(value)
+    if (!isObject(value) || ArrayBuffer.isView(value)) return
+    for (const key of Object.keys(value)) parts.push(key, Object.getOwnPropertyDescriptor(value, key)?.value)
+  }
+
+  add(values, 0)
+  return parts
+}
+
+function areSame(own: readonly unknown[], others: readonly unknown[]): boolean {
+  return own.length === others.length && own.every((item, at) => Object.is(item, others[at]))
 }
 
 function rulesOf(connection: Connection, format: Format): unknown[] {
