@@ -13,17 +13,23 @@ export const SET_UP_MUTANTS: readonly SourceMutant[] = [
     ],
     [
       'replay-never-expires',
-      ' && systemClock.now() - last.at < MAX_RECORDING_AGE_MS',
-      '',
+      'systemClock.now() - last.at < MAX_RECORDING_AGE_MS',
+      'true',
       unit("a later job of the listener does not restore an earlier user's value"),
     ],
   ]),
   ...mutantsOf('src/engines/sql/connections/set-up-recorder.ts', [
     [
       'replay-loses-late-statement',
-      'else if (isListener()) this.#sent = undefined',
+      'if (isListener()) this.#sent = undefined',
       '',
       unit('a listener that has sent a statement late is called again'),
+    ],
+    [
+      'replay-ignores-new-error',
+      'isSqlError(error) : !error',
+      'isSqlError(error) : true',
+      unit('a replay fails if the server now refuses a statement'),
     ],
   ]),
   ...mutantsOf('src/engines/mysql/driver/serialize-values.ts', [

@@ -15,6 +15,8 @@ const MAX_CALLS = 100
 const LOOP_CALLS = 30
 const BAD_SETTING = 'SET no_such_setting = 1'
 
+const namesListener = (line: string) => line.includes('a listener or hook')
+
 /** The promise API of either driver. */
 function send(connection: Connection, text: string): Promise<unknown> {
   const { promise } = connection as { promise?(): Connection }
@@ -60,11 +62,12 @@ export function testHabits<Orm>(servers: Servers, table: HookTable<Orm>): void {
 type Apps = ReturnType<typeof appsWith>
 
 function appsWith<Orm>(servers: Servers, table: HookTable<Orm>, hook: Hook<Orm>) {
-  async function open(isAttached: boolean) {
+  async function open(isAttached: boolean, options?: object) {
     const orm = await table.create()
     onTestFinished(async () => void (await table.close(orm)))
     const lines: string[] = []
-    const db = isAttached ? await table.attach(orm, servers.options({ logger: { warn: line => lines.push(line) } })) : undefined
+    const logger = { warn: (line: string) => lines.push(line) }
+    const db = isAttached ? await table.attach(orm, servers.options({ logger, ...options })) : undefined
 
     return {
       db,
@@ -73,7 +76,7 @@ function appsWith<Orm>(servers: Servers, table: HookTable<Orm>, hook: Hook<Orm>)
       listen: async (listener: Listener) => void (await hook.add?.(orm, listener as never)),
     }
   }
-  return { plain: () => open(false), attached: () => open(true) }
+  return { plain: () => open(false), attached: (options?: object) => open(true, options) }
 }
 
 function testSetUp(servers: Servers, apps: Apps): void {
@@ -159,12 +162,13 @@ function testSetUp(servers: Servers, apps: Apps): void {
 function testWorkOfListeners(servers: Servers, apps: Apps): void {
   const { sql } = servers
 
-  /** Adds a listener whose calls also leave state through the pool, as long as `goesOn`. Resolves when its calls have paused. */
+  /** Adds a listener whose calls also send `work` through the pool, as long as `goesOn`. Resolves when its calls have paused. */
   async function runListener(
     goesOn: (calls: number, lines: string[]) => boolean,
     setUp: (connection: Connection) => Promise<unknown>,
+    { work = sql.leaveState, options = {} } = {},
   ) {
-    const app = await apps.attached()
+    const app = await apps.attached(options)
     const calls: Promise<unknown>[] = []
     let isOver = false
     onTestFinished(async () => {
@@ -175,7 +179,7 @@ function testWorkOfListeners(servers: Servers, apps: Apps): void {
       const startsWork = goesOn(calls.length, app.lines)
       // A replica refuses a write, and TypeORM's row of the table closes its first connections.
       const sent = setUp(connection).catch(() => {})
-      calls.push(sent.then(() => startsWork && !isOver && app.query(sql.leaveState)))
+      calls.push(sent.then(() => startsWork && !isOver && app.query(work)))
     })
 
     await app.query(sql.leaveState)
@@ -198,14 +202,47 @@ function testWorkOfListeners(servers: Servers, apps: Apps): void {
 
     expect(await onAllConnections(app, sql.findState)).toEqual([])
     expect(await onAllConnections(app, sql.noon)).toEqual(Array(5).fill({ node: 'primary', noon: '20' }))
+    await expect.poll(() => app.lines.filter(namesListener)).toContainEqual(expect.stringContaining('setting is lost'))
+    expect(app.lines.filter(line => line.includes('setting is lost'))).toHaveLength(1)
+  })
+
+  test('a listener that only reads through the pool is not logged, even if its read is reset', async () => {
+    const options = servers.engine === 'postgres' ? { waitForCatalog: false } : { pool: { resetOnRelease: true } }
+    const setZone = (connection: Connection) => send(connection, sql.setZone)
+    const { app, calls } = await runListener(calls => calls < MAX_CALLS, setZone, { work: sql.noon, options })
+
+    const callsBefore = calls.length
+    await expect.poll(() => app.query(sql.leaveState).then(() => calls.length)).toBeGreaterThan(callsBefore)
+    await Promise.all(calls)
+
+    expect(app.lines.filter(namesListener)).toEqual([])
+  })
+
+  test('a failed statement that the listener tolerates closes no connection in a replay', async () => {
+    const logins = new Set<unknown>()
+    const setUp = async (connection: Connection) => {
+      logins.add(Reflect.get(connection, 'processID') ?? Reflect.get(connection, 'threadId'))
+      await send(connection, BAD_SETTING).catch(() => {})
+      await new Promise(resolve => connection.query(BAD_SETTING, resolve))
+      await send(connection, sql.setZone)
+    }
+    const pool = servers.engine === 'postgres' ? { max: 1 } : { connectionLimit: 1 }
+    const { app, calls } = await runListener(calls => calls < MAX_CALLS, setUp, { options: { pool } })
+
+    logins.clear()
+    for (let round = 0; round < 5; round++) await app.query(sql.leaveState).then(() => Promise.all(calls))
+
+    expect(await app.query(sql.noon)).toEqual([{ node: 'primary', noon: '20' }])
+    // The replica may have had its first login meanwhile.
+    expect(logins.size).toBeLessThanOrEqual(2)
+    expect(calls.length).toBeLessThan(MAX_CALLS)
   })
 
   test("a listener's write is never replayed, and the log names the loop once", async () => {
     // A replay would not call the listener, which would then come to rest.
     const insert = (connection: Connection) => send(connection, `INSERT INTO notes VALUES (${newId()})`)
     const namesLoop = (line: string) => line.includes('runs in a loop')
-    // Each new connection starts a chain of calls, and the log waits for a chain that returns to one of its connections.
-    // How many calls that takes depends on the order in which the pool hands them out.
+    // The log waits for the loop to return to a connection, which depends on the order in which the pool hands them out.
     let callsAtLog = Infinity
     const goesOn = (calls: number, lines: string[]) => {
       if (lines.some(namesLoop)) callsAtLog = Math.min(callsAtLog, calls)

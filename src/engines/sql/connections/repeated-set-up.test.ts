@@ -6,10 +6,11 @@ import { asPoolWork, noteRelease, repeatSetUp } from './repeated-set-up.js'
 
 class Connection {
   readonly sent: unknown[] = []
+  error: Error | undefined
 
-  query(text: string, values?: unknown, callback?: () => void): void {
+  query(text: string, values?: unknown, callback?: (error?: Error) => void): void {
     this.sent.push(values === undefined ? text : [text, values])
-    callback?.()
+    callback?.(this.error)
   }
 }
 
@@ -47,7 +48,7 @@ async function afterTwoCalls(setUp: (connection: Connection) => void) {
   await afterWork()
   listener.mockClear()
   const sendLate = (text: string) => inListener(() => connection.query(text))
-  return { listener, once, afterWork, afterUser, sendLate, pass: (ms: number) => (now += ms) }
+  return { connection, listener, once, afterWork, afterUser, sendLate, pass: (ms: number) => (now += ms) }
 }
 
 test("the listener's own work is followed by a replay of its setup alone, and a user's by a call", async () => {
@@ -74,6 +75,24 @@ test.for([
 
   expect(listener).toHaveBeenCalledOnce()
   expect(once).toHaveBeenCalledWith('set-up-loop', expect.stringContaining('runs in a loop'))
+})
+
+const REFUSAL = Object.assign(new Error('no such role'), { severity: 'ERROR' })
+
+test.for([
+  ['refuses a statement', undefined, REFUSAL, 'no such role'],
+  ['accepts a refused statement', REFUSAL, undefined, 'no longer fails'],
+  ['breaks the connection', REFUSAL, new Error('terminated'), 'terminated'],
+] as const)('a replay fails if the server now %s', async ([, before, now, message]) => {
+  const { connection, afterWork } = await afterTwoCalls(connection => {
+    connection.error = before
+    connection.query('SET ROLE reader', undefined, () => {})
+  })
+  expect(await afterWork()).toEqual(['SET ROLE reader'])
+
+  connection.error = now
+
+  await expect(afterWork()).rejects.toThrow(message)
 })
 
 test('a listener that has sent a statement late is called again', async () => {

@@ -7,7 +7,8 @@
  *
  * **The rule.** Every connection with state is reset. But after work that a repeated listener has started, the statements of the
  * listeners' last call on that connection are replayed instead, which starts no further work. The connection then has the settings
- * that it had before that work, and nothing of the work itself.
+ * that it had before that work, and nothing of the work itself. A setting that a listener sends through the pool is therefore lost,
+ * which is logged once. The statement decides that and not the reset, because a read is reset too while the catalog is pending.
  *
  * **Its limits.** Whenever a replay could differ from a call, the listeners are called, and a loop is logged. That is so if a
  * statement may write, has a value that can change, or was sent after the call seemed to be over. A recording also expires, because
@@ -26,6 +27,10 @@ const LOOP =
   'a listener or hook that sets up connections (such as connect, connection, createSuccess or afterConnect) queries through the ' +
   'pool, and that query leaves state. The reset that follows calls the listener again, so it runs in a loop. Send its statements ' +
   'on the connection that it is given. This is logged once'
+const LOST_SETTING =
+  'a listener or hook that sets up connections (such as connect, connection, createSuccess or afterCreate) has sent a statement ' +
+  'that may change a setting through the pool or the ORM. Such a setting is lost, because connections are reset between users. ' +
+  'To keep it, send it on the connection that the hook is given. This is logged once'
 
 interface Statements {
   readonly executor: { readonly log: OperatorLog }
@@ -34,8 +39,6 @@ interface Statements {
 
 /** One repeated call of the listeners. */
 interface Call {
-  /** The connections of this call and of those that have led to it, as far as a listener's work has caused them. */
-  readonly chain: ReadonlySet<object>
   /** Set once it has queried through a pool. */
   statements?: Statements
 }
@@ -66,21 +69,22 @@ export async function repeatSetUp(
   repetitions.set(connection, repetition)
 
   if (releasedBy?.statements !== undefined) {
-    const { statements, chain } = releasedBy
-    repetition.recorder ??= new SetUpRecorder(connection, () => storage.getStore()?.connection === connection)
-    const isFresh = last !== undefined && systemClock.now() - last.at < MAX_RECORDING_AGE_MS
+    const { statements } = releasedBy
+    const { recorder } = repetition
 
-    if (isFresh && repetition.recorder.mayReplay(text => writesNothing(statements, text))) {
+    if (recorder === undefined) {
+      repetition.recorder = new SetUpRecorder(connection, () => storage.getStore()?.connection === connection)
+    } else if (last === undefined || !recorder.mayReplay(text => writesNothing(statements, text))) {
+      statements.executor.log.once('set-up-loop', LOOP)
+    } else if (systemClock.now() - last.at < MAX_RECORDING_AGE_MS) {
       last.restoreObject()
-      return repetition.recorder.replay()
+      return recorder.replay()
     }
-    if (chain.has(connection)) statements.executor.log.once('set-up-loop', LOOP)
   }
 
-  const call = { chain: new Set(releasedBy && [...releasedBy.chain, connection]) }
   repetition.recorder?.start()
   // On MySQL, a user can cause a reset within a checkout. What the listeners set then must not come from that user's context.
-  await inBackground(() => storage.run({ call, connection }, () => withoutStacking(connection, setUp)))
+  await inBackground(() => storage.run({ call: {}, connection }, () => withoutStacking(connection, setUp)))
   repetition.recorder?.stop()
 
   const restoreObject = repetition.recorder && rememberObject()
@@ -99,10 +103,19 @@ export function noteRelease(connection: object): void {
 export const isListener = (): boolean => storage.getStore()?.connection !== undefined
 
 /** The pool may send a listener's statement on the very connection that the listener has set up, but it is no part of that setup. */
-export function asPoolWork<T>(statements: Statements, work: () => T): T {
+export function asPoolWork<T>(statements: Statements, work: () => T, text?: string): T {
+  if (text !== undefined && maySet(statements.classify(text))) statements.executor.log.once('set-up-lost', LOST_SETTING)
+
   const { call } = storage.getStore()!
   call.statements = statements
   return storage.run({ call }, work)
+}
+
+/** By the statement's text, or by a function that it calls. */
+function maySet({ statement, state, onlyReads, isPending }: SqlClassified): boolean {
+  const callsCode = statement.kind === 'read' && !onlyReads && !isPending
+  // PostgreSQL's and MySQL's names for state that needs a reset.
+  return statement.leavesState || (callsCode && (state === 'any' || state === 'leaves'))
 }
 
 function writesNothing(statements: Statements, text: string): boolean {

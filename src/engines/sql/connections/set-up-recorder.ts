@@ -1,9 +1,16 @@
+import { EventEmitter, errorMonitor } from 'node:events'
 import { isObject } from '../../../core/support/describe-value.js'
-import { SENDING_METHODS } from './statement-watch.js'
+import { isSqlError, SENDING_METHODS } from './statement-watch.js'
 
 type Method = (...args: unknown[]) => unknown
-/** The method's name, and the statement's text and values. */
-type Sent = readonly [name: string, text: unknown, values: unknown]
+
+interface Sent {
+  readonly method: string
+  readonly text: unknown
+  readonly values: unknown
+  /** Whether the server has refused it. The listener has tolerated that, or the connection would have been closed. */
+  isRefused: boolean
+}
 
 /**
  * Records the statements that set up one connection of the driver: see `repeated-set-up.ts`. It takes the place of the connection's
@@ -24,8 +31,8 @@ export class SetUpRecorder {
     const methods: Record<string, Method> = Object.create(this.#driver)
     for (const name of SENDING_METHODS.filter(each => each in this.#driver)) {
       methods[name] = (...args) => {
-        if (this.#isRecording) this.#sent?.push(sentBy(name, args))
-        else if (isListener()) this.#sent = undefined
+        if (this.#isRecording) return this.#record(name, args)
+        if (isListener()) this.#sent = undefined
         return this.#driver[name]!.apply(connection, args)
       }
     }
@@ -43,21 +50,46 @@ export class SetUpRecorder {
 
   mayReplay(isHarmless: (text: string) => boolean): boolean {
     const isConstant = (values: unknown) => values === undefined || (Array.isArray(values) && !values.some(isObject))
-    return this.#sent?.every(([, text, values]) => typeof text === 'string' && isConstant(values) && isHarmless(text)) === true
+    return this.#sent?.every(({ text, values }) => typeof text === 'string' && isConstant(values) && isHarmless(text)) === true
   }
 
-  /** Rejects if a statement fails. */
+  /**
+   * Rejects unless each statement ends as it did for the listener, whose next step may have depended on that. A refused text is
+   * sent too, because MySQL keeps the effect of its statements before the error.
+   */
   async replay(): Promise<void> {
-    for (const [name, text, values] of this.#sent ?? []) {
-      await new Promise<void>((resolve, reject) => {
-        this.#driver[name]!.call(this.#connection, text, values, (error: unknown) => (error ? reject(error) : resolve()))
-      })
+    for (const { method, text, values, isRefused } of this.#sent ?? []) {
+      const error = await new Promise(resolve => void this.#driver[method]!.call(this.#connection, text, values, resolve))
+      const endsAsBefore = isRefused ? isSqlError(error) : !error
+      if (!endsAsBefore)
+        throw error ?? new Error("a statement of the connection's setup no longer fails, so it cannot be replayed")
     }
+  }
+
+  #record(method: string, args: unknown[]): unknown {
+    const sent = sentBy(method, args)
+    this.#sent?.push(sent)
+
+    const noteEnd = (error: unknown) => {
+      sent.isRefused = isSqlError(error)
+    }
+    const noting = (callback: Method) =>
+      function (this: unknown, error: unknown, ...results: unknown[]) {
+        noteEnd(error)
+        return callback.call(this, error, ...results)
+      }
+
+    const notingArgs = args.map(each => (typeof each === 'function' ? noting(each as Method) : each))
+    const result = this.#driver[method]!.apply(this.#connection, notingArgs)
+    if (result instanceof Promise) result.catch(noteEnd)
+    else if (result instanceof EventEmitter) result.on(errorMonitor, noteEnd)
+    return result
   }
 }
 
-function sentBy(name: string, [input, second]: unknown[]): Sent {
+function sentBy(method: string, [input, second]: unknown[]): Sent {
   const options = Object(input) as { text?: unknown; sql?: unknown; values?: unknown }
   const values = (typeof second === 'function' ? undefined : second) ?? options.values
-  return [name, options.text ?? options.sql ?? input, Array.isArray(values) ? [...values] : values]
+  const text = options.text ?? options.sql ?? input
+  return { method, text, values: Array.isArray(values) ? [...values] : values, isRefused: false }
 }

@@ -176,7 +176,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     let done: StatementResult<T['result']>
     try {
       const endsTransaction = () => this.inTransaction && this.#factsOf(input).kind === 'end'
-      done = await this.enqueue(() => this.#runCancellable(input, values, options), endsTransaction)
+      done = await this.enqueue(() => this.#runCancellable(input, values, options), endsTransaction, input)
     } catch (error) {
       throw this.failed(error)
     }
@@ -295,8 +295,11 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     return error
   }
 
-  protected enqueue<R>(job: () => Promise<R>, alwaysRuns?: () => boolean): Promise<R> {
-    if (isListener()) return asPoolWork(this.statements, () => this.enqueue(job, alwaysRuns))
+  protected enqueue<R>(job: () => Promise<R>, alwaysRuns?: () => boolean, input?: Input<T>): Promise<R> {
+    if (isListener()) {
+      const text = input === undefined ? undefined : this.statements.textOf(input)
+      return asPoolWork(this.statements, () => this.enqueue(job, alwaysRuns), text)
+    }
 
     return this.isReleased
       ? Promise.reject(new Error('Client was released and is not queryable'))

@@ -148,7 +148,7 @@ export abstract class SqlStatements<T extends SqlTypes> {
 
   /** Runs one statement outside a transaction. `on`: the caller's own connection to the primary, if it has one. */
   run(scope: Scope, input: Input<T>, values: Values<T>, options = NO_OPTIONS, on?: NodeLease<T['lease']>): Promise<T['result']> {
-    if (isListener()) return asPoolWork(this, () => this.run(scope, input, values, options, on))
+    if (isListener()) return asPoolWork(this, () => this.run(scope, input, values, options, on), this.textOf(input))
 
     const text = this.textOf(input)
     const entry = needsEntry(options) ? this.beginEntry(scope, text) : undefined
