@@ -1,3 +1,4 @@
+import { IDLE_CONNECTION_MUTANTS } from './idle-connections.js'
 import { IN_SYNC_MUTANTS } from './in-sync.js'
 import { INTERRUPTION_MUTANTS } from './interruptions.js'
 import { KEY_CLIENT_MUTANTS } from './key-clients.js'
@@ -14,6 +15,7 @@ import { UNHEALTHY_REPLICA_MUTANTS } from './unhealthy-replicas.js'
 import { WITH_OPTIONS_MUTANTS } from './with-options.js'
 
 export const MUTANTS: readonly SourceMutant[] = [
+  ...IDLE_CONNECTION_MUTANTS,
   ...IN_SYNC_MUTANTS,
   ...INTERRUPTION_MUTANTS,
   ...KEY_CLIENT_MUTANTS,

@@ -4,6 +4,7 @@
  * with each read until writes starve. So they are skipped. The listeners are still called, because they may count.
  */
 import { EventEmitter } from 'node:events'
+import { nextTick } from '../../core/support/timers.js'
 import { SENDING_METHODS } from '../../engines/sql/connections/statement-watch.js'
 import type { Attachment } from '../attach/attachment.js'
 import { startListeners } from './call-listeners.js'
@@ -35,10 +36,10 @@ export function emitRelease(client: KnexClient, connection: KnexConnection, atta
 function answerEmpty({ driverName }: KnexClient, callback: unknown): unknown {
   const isMysql = driverName === 'mysql2'
   const result = isMysql ? [] : { rows: [], fields: [], rowCount: null }
-  if (typeof callback === 'function') process.nextTick(callback, null, result)
+  if (typeof callback === 'function') nextTick(callback, null, result)
   if (!isMysql) return Promise.resolve(result)
 
   const query = new EventEmitter()
-  process.nextTick(() => query.emit('end'))
+  nextTick(() => query.emit('end'))
   return query
 }

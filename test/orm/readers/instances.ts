@@ -40,12 +40,19 @@ export interface Instance {
   has(id: number): Promise<boolean>
   /** Sequelize has no streams. */
   stream?(sql: string): Promise<Row[]>
+  /** Leaves a stream after its first row. */
+  peek?(sql: string): Promise<unknown>
   begin(options?: { readonly readOnly: boolean }): Promise<Pick<Instance, 'query'> & { commit(): Promise<unknown> }>
   close(): Promise<unknown>
   reopen(): unknown
 }
 
 export type OpenInstance = (config: InstanceConfig) => Promise<Instance>
+
+async function firstOf(rows: AsyncIterable<unknown>): Promise<unknown> {
+  for await (const row of rows) return row
+  return undefined
+}
 
 const knexFrom =
   (name: string): OpenInstance =>
@@ -65,6 +72,7 @@ const knexFrom =
       save: id => orm('notes').insert({ id }).then(),
       has: async id => (await orm('notes').where({ id })).length > 0,
       stream: sql => orm.raw(sql).stream().toArray(),
+      peek: sql => firstOf(orm.raw(sql).stream()),
       async begin({ readOnly } = { readOnly: false }) {
         const transaction = await orm.transaction({ readOnly })
         return { query: queryOn(transaction), commit: () => transaction.commit().then() }
@@ -125,6 +133,10 @@ const withTypeorm: OpenInstance = async ({ engine, login, max, onConnection, ofO
     async stream(sql) {
       const runner = orm.createQueryRunner()
       return (await runner.stream(sql)).toArray().finally(() => runner.release())
+    },
+    async peek(sql) {
+      const runner = orm.createQueryRunner()
+      return firstOf(await runner.stream(sql)).finally(() => runner.release())
     },
     async begin(options) {
       const runner = orm.createQueryRunner()

@@ -1,8 +1,9 @@
 /** The option `readers`, while both replicas are paused. `test/rules/two-pools` has the routing of its two pools. */
-import { beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { AttachOptions } from '../../../src/orm/attach/options.js'
 import { describeRule, newId, REPLICA } from '../../rules/table/index.js'
 import { NEVER_STUCK, SECRET } from '../../support/database.js'
+import { freezableClock } from '../../support/freezable-clock.js'
 import { PATIENCE_MS } from '../../support/patience.js'
 import { afterChecks } from '../../support/replicas.js'
 import { inSession } from '../servers.js'
@@ -15,6 +16,18 @@ const except = { PgBouncer: 'test/rules/two-pools runs readers behind it' }
 const schema = () => ['CREATE DATABASE other']
 
 const sending = (sql: string) => (connection: Connection) => new Promise<void>(done => connection.query(sql, () => done()))
+
+/** Collects the stack frames that call `process.nextTick`. To hold the calls back would also stop Node's own streams. */
+function watchNextTick(): string[] {
+  const { nextTick } = process
+  const callers: string[] = []
+  process.nextTick = (...call) => {
+    callers.push(new Error().stack!.split('\n')[2] ?? '')
+    nextTick(...call)
+  }
+  onTestFinished(() => void Object.assign(process, { nextTick }))
+  return callers
+}
 
 describeRule('readers', { replicas: 2, except, schema }, servers => {
   const { engine } = servers
@@ -85,6 +98,41 @@ describeRule('readers', { replicas: 2, except, schema }, servers => {
       expect(await author.run(readInEachWay)).toEqual([true, 'primary', 'primary'])
       await expect(author.run(() => reader.save(newId()))).rejects.toThrow('db.replica.pool refuses this statement')
     })
+
+    if (name !== 'Sequelize') {
+      test('a reader can close right after a stream was left early', async () => {
+        const [writer, reader] = [await create('primary'), await create(REPLICA)]
+        await writer.attach(options([reader]))
+        const uncaught = vi.fn()
+        process.on('uncaughtExceptionMonitor', uncaught)
+        onTestFinished(() => void process.off('uncaughtExceptionMonitor', uncaught))
+
+        expect(await reader.peek!("SELECT 'a' AS letter UNION ALL SELECT 'b'")).toEqual({ letter: 'a' })
+        await reader.close()
+        await writer.close()
+        expect(uncaught).not.toHaveBeenCalled()
+      })
+    }
+
+    // Without Tidemark, mysql2 and TypeORM's pg.Pool need process.nextTick too.
+    if (engine === 'postgres' && name !== 'TypeORM') {
+      test("no statement needs process.nextTick, which Jest's fake timers hold back", async () => {
+        const [writer, reader] = [await create('primary'), await create(REPLICA)]
+        const clock = freezableClock()
+        const db = await writer.attach(options([reader], { clock }))
+        await expectOn(REPLICA, reader)
+        const callers = watchNextTick()
+
+        for (let round = 0; round < 3; round++) {
+          clock.freeze(400)
+          const id = newId()
+          await (await writer.begin()).commit()
+          await reader.has(id)
+          expect(await inSession(db, () => writer.save(id).then(() => reader.has(id)))).toBe(true)
+        }
+        expect(callers.filter(caller => /pg-pool|src.(core|engines|orm)/.test(caller))).toEqual([])
+      })
+    }
 
     test.for(['writer', 'reader'])('when the %s closes first, the other goes on, and closes the database', async first => {
       const [writer, reader] = [await create('primary'), await create(REPLICA)]

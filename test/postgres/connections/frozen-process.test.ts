@@ -1,4 +1,5 @@
 /** A serverless platform freezes the process between requests. Meanwhile a gateway forgets the idle connections. */
+import type pg from 'pg'
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { listen } from '../../core/fixtures.js'
@@ -17,7 +18,7 @@ beforeAll(async () => {
 })
 afterAll(() => cluster?.close())
 
-async function behindGateway() {
+async function behindGateway(pool: pg.PoolConfig = {}) {
   const gateway = await tcpProxy(portOf(cluster.url('primary')))
   onTestFinished(() => gateway.close())
   const clock = freezableClock()
@@ -28,7 +29,7 @@ async function behindGateway() {
     pollIntervalMs: 50,
     pollTimeoutMs: 10_000,
     idleAfterMs: MINUTE,
-    pool: { idleTimeoutMillis: 10 * MINUTE },
+    pool: { idleTimeoutMillis: 10 * MINUTE, ...pool },
     logger: { warn: line => log.push(line) },
   })
   onTestFinished(() => db.close())
@@ -37,7 +38,8 @@ async function behindGateway() {
 }
 
 test("the pool's idle timer counts from a connection's last use", async () => {
-  const { clock, write } = await behindGateway()
+  // Only a connection with a lifetime waits in the driver's pool.
+  const { clock, write } = await behindGateway({ maxLifetimeSeconds: 3_600 })
   const timers = vi.spyOn(globalThis, 'setTimeout')
   onTestFinished(() => timers.mockRestore())
   const isShortened = async () => {
@@ -46,6 +48,41 @@ test("the pool's idle timer counts from a connection's last use", async () => {
     return timers.mock.calls.some(([, ms = 0]) => ms > 9 * MINUTE && ms <= 10 * MINUTE - 200)
   }
   await expect.poll(isShortened).toBe(true)
+})
+
+test.for([0, 1])('idle connections close on time without a further request, down to a min of %i', async min => {
+  const { clock, db } = await behindGateway({ min })
+  const { pool } = db.primary
+  const [first, second] = [await pool.connect(), await pool.connect()]
+  const openAfter = (minutes: number) => {
+    clock.freeze(minutes * MINUTE)
+    return pool.totalCount
+  }
+
+  first.release()
+  expect(openAfter(5)).toBe(2)
+  second.release()
+  expect([openAfter(4), openAfter(2), openAfter(5), openAfter(60)]).toEqual([2, 1, min, min])
+})
+
+test('each use of an idle connection postpones its end', async () => {
+  const { clock, write } = await behindGateway()
+  const before = await write()
+
+  for (let uses = 0; uses < 3; uses++) {
+    clock.freeze(6 * MINUTE)
+    expect(await write()).toBe(before)
+  }
+})
+
+test('a client that was ended does not become idle', async () => {
+  const { pool } = (await behindGateway()).db.primary
+  const client = await pool.connect()
+
+  const ending = (client as unknown as pg.Client).end()
+  client.release()
+  expect([pool.idleCount, pool.totalCount]).toEqual([0, 0])
+  await ending
 })
 
 test.each([[[60]], [[6, 6]]])('a connection expires during freezes of %j minutes', async minutes => {

@@ -32,8 +32,7 @@ export interface Lease extends EngineLease {
   renew(): Promise<unknown>
   /**
    * To be called before the application itself gets the connection, for example by `pool.connect()`. `pipeline`:
-   * whether the application has asked the driver to pipeline. After the release, the connection goes to the pool at
-   * once, since the application may have set rules for its pool.
+   * whether the application has asked the driver to pipeline.
    */
   lend(pipeline: boolean): void
   /**
@@ -95,9 +94,10 @@ interface Home {
 export class PooledLease implements Lease {
   readonly connection: Connection
   readonly tag: Tag
-  /** When the connection left the pool. */
-  readonly leasedAt: number
-  freeSince = 0
+  /** When the connection left the pool. During a shutdown, when its present user got it. */
+  leasedAt: number
+  /** While the connection is idle: when `IdleLeases` must next apply the pool's options to it. */
+  sweepAt = 0
   isLent = false
   /** Whether the connection is closed at its release, whatever its user says. */
   isSpoiled = false

@@ -9,6 +9,7 @@
  */
 import { AsyncResource } from 'node:async_hooks'
 import { EventEmitter } from 'node:events'
+import { nextTick } from '../../../core/support/timers.js'
 
 export type Listener = (...args: unknown[]) => void
 
@@ -81,7 +82,7 @@ export class ClientEvents {
   #forward(event: string, args: readonly unknown[]): void {
     const held = event === 'notification' ? this.#onNotification?.hold() : undefined
     if (held === undefined) this.emit(event, args)
-    else this.#held = Promise.all([this.#held, held]).then(() => process.nextTick(() => this.emit(event, args)))
+    else this.#held = Promise.all([this.#held, held]).then(() => nextTick(() => this.emit(event, args)))
   }
 
   /** An `error` without a listener throws nothing. The statements on a broken connection fail in any case. */

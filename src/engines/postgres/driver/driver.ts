@@ -2,6 +2,7 @@
 import { createRequire } from 'node:module'
 import type pg from 'pg'
 import { builtInPeers, requirePeer } from '../../../core/support/require-peer.js'
+import { nextTick } from '../../../core/support/timers.js'
 import { type Connection, type QueryInput, queryClassOf, rowModeOf } from './driver-query.js'
 import { forgetRows, newestQuery, type SentQuery } from './forget-rows.js'
 import { timeoutOf } from './query-timeout.js'
@@ -97,7 +98,7 @@ export function send(
     }
     sent = newestQuery(connection)
   } catch (error) {
-    process.nextTick(once, error as Error)
+    nextTick(once, error as Error)
   }
   sending = false
 }
@@ -208,6 +209,19 @@ export function abandon(client: pg.Client | pg.PoolClient): void {
 /** Whether the client's socket is closed. */
 export function isDestroyed(client: pg.ClientBase): boolean {
   return (client as Connection).connection?.stream?.destroyed === true
+}
+
+/** False once the client has failed, or somebody has called its `end()`. */
+export function isQueryable(client: pg.ClientBase): boolean {
+  const { _queryable, _ending } = client as { readonly _queryable?: boolean; readonly _ending?: boolean }
+  return _queryable === true && !_ending
+}
+
+/** Sets whether the client's socket keeps the process alive. */
+export function holdProcess(client: pg.ClientBase, holds: boolean): void {
+  const handle = client as { ref?(): void; unref?(): void }
+  if (holds) handle.ref?.()
+  else handle.unref?.()
 }
 
 /** The id that the server, or a pooler, gave the connection when it was opened. */

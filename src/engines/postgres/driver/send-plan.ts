@@ -1,6 +1,6 @@
 /** Sends the requests of a plan. */
 import type pg from 'pg'
-import { queueMicrotask } from '../../../core/support/timers.js'
+import { nextTick, queueMicrotask } from '../../../core/support/timers.js'
 import { OWN_TYPES } from '../server/own-types.js'
 import { type Connection, prepareInput, type QueryCallback, type QueryInput, send, setPipelined } from './driver.js'
 import { avoidQueryClass, queryClassOf } from './driver-query.js'
@@ -101,7 +101,7 @@ function sendRequest(
     connection.query(request as unknown as pg.Submittable)
     sent = newestQuery(connection)
   } catch (error) {
-    process.nextTick(callback, error as Error)
+    nextTick(callback, error as Error)
   }
 }
 

@@ -1,6 +1,7 @@
 /** Cursors, streams and other objects that send themselves: the driver calls them submittables. */
 
 import type { EventEmitter } from 'node:events'
+import { nextTick } from '../../../core/support/timers.js'
 import { hearInThisContext, inThisContext } from '../../sql/connections/callers-context.js'
 import { copyValues } from '../../sql/pool/copy-values.js'
 import { HeldRows } from '../../sql/pool/held-rows.js'
@@ -74,7 +75,7 @@ export async function sendSubmittable(
     submittable.handleError = (...args) => {
       const deliverError = () => handleError.apply(submittable, args)
       // Outside the promise chain, an exception of the application is an uncaught one, as with the driver.
-      const delivered = holdError()?.then(() => new Promise(done => process.nextTick(() => done(deliverError()))))
+      const delivered = holdError()?.then(() => new Promise(done => nextTick(() => done(deliverError()))))
       const end = () => resolve({ error: args[0], finish: () => {} })
       whenSettled(connection, args[0], delivered === undefined ? end : () => void delivered.then(end))
       if (delivered === undefined) deliverError()

@@ -1,3 +1,5 @@
+import { nextTick } from '../../../core/support/timers.js'
+
 /** A callback as the driver takes it: it gets an error or a result. */
 export type Callback<R> = (error: Error | null | undefined, result?: R) => void
 
@@ -7,7 +9,7 @@ export type Callback<R> = (error: Error | null | undefined, result?: R) => void
  */
 export function callBack<R>(work: Promise<R>, callback: Callback<R>): void {
   work.then(
-    result => process.nextTick(callback, null, result),
-    error => process.nextTick(callback, error),
+    result => nextTick(callback, null, result),
+    error => nextTick(callback, error),
   )
 }
