@@ -6,7 +6,7 @@ import { nextTick } from '../../../core/support/timers.js'
 import { type Connection, type QueryInput, queryClassOf, rowModeOf } from './driver-query.js'
 import { forgetRows, newestQuery, type SentQuery } from './forget-rows.js'
 import { timeoutOf } from './query-timeout.js'
-import { withSettings } from './with-settings.js'
+import { withSettings, writableCopyOf } from './with-settings.js'
 
 /** The `pg` module. */
 export type Driver = typeof pg
@@ -77,7 +77,7 @@ export function send(
     const answer = waiting
     if (answer === undefined) return
     waiting = undefined
-    if (!error) forgetRows(sent, result)
+    if (!error && sent !== undefined) forgetRows(sent, result)
     // The driver could not serialise a value, and has closed the prepared statement.
     if (sending && name) delete connection.connection?.parsedStatements?.[name]
     answer(error, result)
@@ -96,7 +96,7 @@ export function send(
     } else {
       query.call(connection, timeoutMs === undefined ? input : withSettings(input, { query_timeout: timeoutMs }), values, once)
     }
-    sent = newestQuery(connection)
+    if (timeoutMs || timeoutOf(connection, input)) sent = newestQuery(connection)
   } catch (error) {
     nextTick(once, error as Error)
   }
@@ -105,31 +105,19 @@ export function send(
 
 /** Returns the application's statement as the driver can take it. Call it directly before the statement is sent. */
 export function prepareInput(connection: Connection, statement: QueryInput): QueryInput {
-  if (typeof statement === 'string') return statement
-  const input = writableCopyOf(withSafeName(statement)) as pg.QueryConfig
-  if (input.name) prepareUnlessPrepared(connection, input.name, input)
-  return input
-}
+  if (typeof statement !== 'object') return statement
+  if (!statement.name) return writableCopyOf(statement)
 
-/**
- * The driver assigns the values to its copy of a statement, which would fail for a frozen object or a getter. And a tracer
- * may write its comment into the text. In the caller's object, that would hide a hint from the next call.
- */
-function writableCopyOf(input: QueryInput): QueryInput {
-  return typeof input === 'object' ? withSettings(input, { text: input.text, values: input.values }) : input
+  // The server would cut such a name, and two statements could get the same one. Then one returns the rows of the other.
+  const isTooLong = typeof statement.name === 'string' && Buffer.byteLength(statement.name) > MAX_NAME_BYTES
+  if (isTooLong) return withSettings(statement, { name: undefined })
+
+  prepareUnlessPrepared(connection, statement.name, statement)
+  return writableCopyOf(statement)
 }
 
 /** The server keeps only so many bytes of a prepared statement's name. */
 const MAX_NAME_BYTES = 63
-
-/**
- * Removes the name of a statement if it is too long for the server. The server would cut it, and two statements could
- * get the same name: then one of them returns the rows of the other.
- */
-function withSafeName(input: QueryInput): QueryInput {
-  if (typeof input === 'string' || typeof input.name !== 'string' || Buffer.byteLength(input.name) <= MAX_NAME_BYTES) return input
-  return withSettings(input, { name: undefined })
-}
 
 /** Sends a statement and resolves to its result. Rejects with its error. */
 export function sendAndWait(connection: Connection, input: QueryInput): Promise<pg.QueryResult> {

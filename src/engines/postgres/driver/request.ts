@@ -191,8 +191,9 @@ export function restoreCopies(connection: Connection, Query: QueryClass): void {
 
 function rowOf(columns: readonly Column[], fields: readonly (string | null)[]): Record<string, unknown> {
   const row: Record<string, unknown> = {}
-  for (const [at, { name, dataTypeID = 0 }] of columns.entries()) {
-    const field = fields[at]
+  let at = 0
+  for (const { name, dataTypeID = 0 } of columns) {
+    const field = fields[at++]
     row[name] = field == null ? null : OWN_TYPES.getTypeParser(dataTypeID)(field)
   }
   return row
@@ -209,10 +210,13 @@ function withoutSync(wire: Wire): Wire {
 const encoded = { withParse: new WeakMap<OwnSql, Buffer>(), prepared: new WeakMap<OwnSql, Buffer>() }
 
 function messagesOf(sql: OwnSql, wire: Wire): Buffer {
-  const { name = '', text, columns } = sql
+  const { name = '' } = sql
   const isPrepared = name !== '' && wire.parsedStatements[name] !== undefined
   const known = isPrepared ? encoded.prepared : encoded.withParse
-  if (known.has(sql)) return known.get(sql)!
+  return known.get(sql) ?? known.set(sql, encode(sql, wire, isPrepared)).get(sql)!
+}
+
+function encode({ name = '', text, columns }: OwnSql, wire: Wire, isPrepared: boolean): Buffer {
   const parts: Buffer[] = []
   const encoder: Wire = Object.create(wire, { stream: { value: { writable: true, write: (part: Buffer) => parts.push(part) } } })
   // It may exist although the driver has forgotten it. To close one that does not exist is no error.
@@ -221,5 +225,5 @@ function messagesOf(sql: OwnSql, wire: Wire): Buffer {
   encoder.bind({ statement: name })
   if (columns === undefined) encoder.describe({ type: 'P' })
   encoder.execute({})
-  return known.set(sql, Buffer.concat(parts)).get(sql)!
+  return Buffer.concat(parts)
 }

@@ -12,6 +12,14 @@ export function withSettings(input: QueryInput, settings: object): Exclude<Query
   return copyInstance(input, { text: input.text, values: input.values, ...settings })
 }
 
+/**
+ * The driver assigns the values to its copy of a statement, which would fail for a frozen object or a getter. And a tracer
+ * may write its comment into the text. In the caller's object, that would hide a hint from the next call.
+ */
+export function writableCopyOf(input: Exclude<QueryInput, string>): Exclude<QueryInput, string> {
+  return isPlain(input) ? { ...input } : withSettings(input, {})
+}
+
 /** Most statements are, and a simple copy is many times cheaper. */
 function isPlain(input: object): boolean {
   return Object.getPrototypeOf(input) === Object.prototype && Reflect.ownKeys(input).length === Object.keys(input).length

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest'
 import type { DriverStep } from '../driver/steps.js'
 import type { InternalQueries } from '../server/internal-queries.js'
-import { type Facts, planFor } from './plan.js'
+import { ALONE, type Facts, needsNoPlan, planFor } from './plan.js'
 
 const NAMES = ['position', 'capture', 'check', 'whichServer']
 const internalQueries = Object.fromEntries(
@@ -93,4 +93,9 @@ test('behind a pooler, an open transaction keeps the checked session for a BEGIN
   const facts = { ...USUAL, isPooled: true, standsAlone: true, hasValues: false, settings: ['SET LOCAL jit = off'] }
   const { check } = planFor({ ...facts, fetches: 'begin', internalQueries, statement: { ...READ, kind: 'begin' } })
   expect(check?.requests.map(steps => steps.map(({ sql }) => sql?.text))).toEqual([['BEGIN', '<position>']])
+})
+
+test('a statement that needs no plan would be planned to go alone', () => {
+  const plans = allFacts().filter(needsNoPlan).map(planFor)
+  expect(new Set(plans)).toEqual(new Set([ALONE]))
 })

@@ -44,25 +44,32 @@ export function sendRead(form: ReadForm, sending: SendingRead, failed: (error: u
   const isShort = pooler !== undefined && shortQueriesOf(lease) !== undefined
   const run = form === 'plain' && repeatable !== undefined && !isShort ? pooler?.begin(repeatable) : undefined
   const onlyIdentifies = isShort ? form === 'plain' : run?.isQuick
+  let fetches: Fetches = pooler === undefined ? FETCHES[form] : onlyIdentifies ? 'which-server' : 'server'
 
   return new Promise<ReadAnswer<pg.QueryResult>>((resolve, reject) => {
-    const send = (fetches: Fetches): void =>
-      sendStatement(lease, { input: sending.input(), values, statement, fetches, isGuarded, settings }, reply =>
-        take(reply, fetches),
-      )
-    const take = ({ result, error, before, position }: Reply, fetches: Fetches) => {
+    const send = (): void =>
+      sendStatement(lease, { input: sending.input(), values, statement, fetches, isGuarded, settings }, take)
+
+    const take = ({ result, error, before, position }: Reply) => {
       const row = position as PooledRow | undefined
-      if (fetches === 'which-server' && row?.incarnation === null) return send('server')
+      if (fetches === 'which-server' && row?.incarnation === null) {
+        fetches = 'server'
+        return send()
+      }
+
       run?.end()
       // After a read that fails, the server skips the rest of the request, and so does not say which server it is.
       const isReplaced = error === undefined && pooler?.noteAnswer(row, identity) === false
       finish(sending, isReplaced ? new ServerReplacedError() : error, failure => {
         if (failure !== undefined) return reject(failed(failure))
+        if (form === 'plain') return resolve({ result: result! })
+
         const isOfPrimary = fetches === 'commit' || isShort
-        const bound = form === 'plain' ? undefined : isOfPrimary ? commitIn(row, lease) : boundIn(row, identity)
+        const bound = isOfPrimary ? commitIn(row, lease) : boundIn(row, identity)
         resolve({ result: result!, captured: bound, bound, checked: checkedIn(before) })
       })
     }
-    send(pooler === undefined ? FETCHES[form] : onlyIdentifies ? 'which-server' : 'server')
+
+    send()
   })
 }

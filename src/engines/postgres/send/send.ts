@@ -4,11 +4,11 @@ import { Position } from '../../../core/position/position.js'
 import type { Observation } from '../../../core/position/timeline.js'
 import type { Lease } from '../connections/lease.js'
 import type { PooledRow } from '../connections/pooler.js'
-import { hasAllAnswers } from '../driver/driver.js'
+import { hasAllAnswers, type QueryCallback, send } from '../driver/driver.js'
 import { breaksConnection } from '../driver/driver-errors.js'
 import { queryClassOf } from '../driver/driver-query.js'
 import type { Given } from '../driver/send-plan.js'
-import type { Plan, Reply } from '../driver/steps.js'
+import { type Plan, Reply } from '../driver/steps.js'
 import { ServerReplacedError } from '../server/answerer.js'
 import { noteFlushed } from '../server/flushed-lsn.js'
 import type { InternalQuery } from '../server/internal-queries.js'
@@ -17,7 +17,7 @@ import { type CheckRow, identityOf, observationOf, type PositionRow } from '../s
 import { boundIn } from '../server/read-bound.js'
 import type { Statement } from '../statement/index.js'
 import { sendCheckedBegin } from './checked-begin.js'
-import { type Facts, mayKeepLocks, ownBeginOf, planFor, planPositionQuery } from './plan.js'
+import { type Facts, mayKeepLocks, needsNoPlan, ownBeginOf, planFor, planPositionQuery } from './plan.js'
 import { sendAndIdentify, shortQueriesOf } from './short-answer.js'
 
 export interface Sendable extends Given, Pick<Facts, 'fetches'>, Partial<Pick<Facts, 'isGuarded' | 'needs' | 'settings'>> {
@@ -30,6 +30,11 @@ type Done = (reply: Reply) => void
 
 /** Calls back once. If the statement goes alone, that is directly in the driver's callback. */
 export function sendStatement(lease: Lease, sendable: Sendable, done: Done): void {
+  if (needsNoPlan(sendable)) {
+    sendAlone(lease, sendable, done)
+    return
+  }
+
   const { fetches, isGuarded } = sendable
   const plan = planFor(factsOf(lease, sendable))
   if (plan.check !== undefined) {
@@ -45,6 +50,19 @@ export function sendStatement(lease: Lease, sendable: Sendable, done: Done): voi
     else if (lease.pooler === undefined) done(reply)
     else creditPooled(lease, reply, done)
   })
+}
+
+function sendAlone({ connection }: Lease, sendable: Sendable, done: Done): void {
+  const onAnswer: QueryCallback = (error, result) => {
+    const reply = new Reply()
+    if (error) reply.error = error
+    else reply.result = result
+
+    sendable.onAnswer?.()
+    done(reply)
+  }
+
+  send(connection, sendable.input, sendable.values, onAnswer, sendable.timeoutMs)
 }
 
 function factsOf(lease: Lease, sendable: Sendable): Facts {
