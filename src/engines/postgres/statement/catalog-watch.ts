@@ -89,7 +89,9 @@ export class CatalogWatch {
   isCertain(): boolean {
     const now = this.#options.clock.now()
     const { isOutdated, checked, changesSeen } = this.#known
-    if (now - checked.at >= this.#everyMs || changesSeen !== this.#changes) this.#checkIfDue(now - GRACE_MS / 2)
+    if (now - checked.at < this.#everyMs && changesSeen === this.#changes) return !isOutdated
+
+    this.#checkIfDue(now - GRACE_MS / 2)
     return !isOutdated && changesSeen === this.#changes && now - checked.at < this.#countsForMs
   }
 

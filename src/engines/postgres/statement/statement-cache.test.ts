@@ -18,6 +18,12 @@ test('analyses each text once', () => {
   expect(cache.get('select  1')).not.toBe(first)
 })
 
+test('answers for the text that it is given, however texts alternate', () => {
+  const cache = new StatementCache()
+  const texts = ['select 1', 'select 1', 'delete from a', 'delete from a', 'select 1', 'select 1']
+  expect(texts.map(text => cache.get(text).statement.kind)).toEqual(['read', 'read', 'write', 'write', 'read', 'read'])
+})
+
 test('keeps the verdict until the catalog is replaced', () => {
   const classified = new StatementCache().get('select app.f()')
   expect(classified.classifyWith(emptyCatalog).verdict).toMatchObject({ allowed: false, unknown: true })

@@ -112,8 +112,9 @@ export class ClassifiedStatement {
    * any search path, and the latest one for a single search path.
    */
   classifyWith(catalog: Catalog): Classification {
-    const known = catalog.isOnPath ? this.#onPath : this.#anywhere
-    if (known?.catalog === catalog) return known
+    if (this.#anywhere?.catalog === catalog) return this.#anywhere
+    if (this.#onPath?.catalog === catalog) return this.#onPath
+
     const classification = new Classification(this.statement, catalog)
     if (catalog.isOnPath) this.#onPath = classification
     else this.#anywhere = classification
@@ -161,6 +162,9 @@ export class StatementCache {
     sizeCalculation: (_, text) => text.length,
   })
   readonly #notNow = new ClassifiedStatement(unknownStatement('the parser is being replaced'))
+  /** The most recently used of `#entries`. A statement is looked up several times on its way. */
+  #lastText: string | undefined
+  #last = this.#notNow
 
   constructor(options: StatementCacheOptions = {}) {
     requireParser()
@@ -183,13 +187,19 @@ export class StatementCache {
   }
 
   get(text: string): ClassifiedStatement {
-    const cached = this.#entries.get(text)
-    if (cached !== undefined) return cached
-    if (!isParserUsable()) return this.#notNow
-    if (text.length > this.#maxCharacters) return this.#long.get(text) ?? this.#addLong(text)
+    if (text === this.#lastText) return this.#last
 
-    const classified = this.#byShape(text) ?? this.#classified(text, analyse(text))
-    this.#entries.set(text, classified)
+    let classified = this.#entries.get(text)
+    if (classified === undefined) {
+      if (!isParserUsable()) return this.#notNow
+      if (text.length > this.#maxCharacters) return this.#long.get(text) ?? this.#addLong(text)
+
+      classified = this.#byShape(text) ?? this.#classified(text, analyse(text))
+      this.#entries.set(text, classified)
+    }
+
+    this.#lastText = text
+    this.#last = classified
     return classified
   }
 
