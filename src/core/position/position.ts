@@ -89,13 +89,16 @@ export class Position {
 
   /** This position's offset in the log `lineage`. `undefined`: this position has no entry for that log. */
   offsetIn(lineage: string): bigint | undefined {
-    for (const entry of this.entries) if (entry.lineage === lineage) return entry.offset
+    const { entries } = this
+    // An iterator would be most of this method's cost, and every statement comes here.
+    for (let i = 0; i < entries.length; i++) if (entries[i]!.lineage === lineage) return entries[i]!.offset
     return undefined
   }
 
   /** Whether this position is equal to `other` or after it: a server at this position has everything up to `other`. */
   includes(other: Position): boolean {
-    for (const entry of other.entries) {
+    for (let i = 0; i < other.entries.length; i++) {
+      const entry = other.entries[i]!
       const mine = this.offsetIn(entry.lineage)
       if (mine === undefined || mine < entry.offset) return false
     }
@@ -114,6 +117,8 @@ export class Position {
    * already includes the other.
    */
   join(other: Position): Position {
+    if (other.entries.length === 0) return this
+    if (this.entries.length === 0) return other
     if (this.includes(other)) return this
     if (other.includes(this)) return other
     const [mine, theirs] = [this.entries, other.entries]

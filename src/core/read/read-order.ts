@@ -55,7 +55,7 @@ export class ReadOrder<L extends Lease, N extends EngineNode<L>> {
 
   /** As {@link check}, so that a request's read does not queue for a replica that it cannot use. */
   checkBeforeConnecting({ walk, stop: { rung, to }, connection }: Attempt<L>): Restart | undefined {
-    const applies = rung.fenced && to.kind === 'node' && connection === undefined
+    const applies = this.#ofRequest !== undefined && rung.fenced && to.kind === 'node' && connection === undefined
     return applies ? this.#checkRequest(walk, sourceOf(to, to)) : undefined
   }
 

@@ -82,15 +82,16 @@ export function requestBookmarkOf(
 }
 
 /** A server as a request's bookmark knows it. */
-export function requestSourceOf({ node, incarnation }: Source): Source {
-  return { node, incarnation: node.balanced ? node.id : incarnation }
+export function requestSourceOf(source: Source): Source {
+  const { node } = source
+  return node.balanced ? { node, incarnation: node.id } : source
 }
 
 /** Whether a read must see what its request has seen. A `latest` read does so anyway. */
-export function isBoundToRequest(read: WantedRead, ladders: Ladders): boolean {
+export function isBoundToRequest(read: WantedRead, ladders: Ladders, ladder = ladderFor(read, ladders, true)): boolean {
   const { needs, options } = read
   if (needs.guarantee !== 'read-your-writes' || options.scopes !== undefined || options.on === 'replica') return false
-  return ladderFor(read, ladders, true).some(fallsBackToPrimary)
+  return ladder.some(fallsBackToPrimary)
 }
 
 /** Begins a read that the ladder routes. `undefined`: it neither binds nor is bound. */
@@ -98,8 +99,9 @@ export function beginRequestRead(read: WantedRead, { context, latest }: Parts): 
   const bookmark = requestBookmarkOf(read.session, read.options.scopes)
   if (bookmark === undefined) return undefined
 
-  const isPrimaryOnly = ladderFor(read, context, true).every(({ fallback }) => fallback)
-  return isPrimaryOnly ? undefined : new RequestRead(context, latest.callers, bookmark, isBoundToRequest(read, context))
+  const ladder = ladderFor(read, context, true)
+  const isPrimaryOnly = ladder.every(({ fallback }) => fallback)
+  return isPrimaryOnly ? undefined : new RequestRead(context, latest.callers, bookmark, isBoundToRequest(read, context, ladder))
 }
 
 /**
@@ -129,10 +131,11 @@ export class RequestRead {
   /** Whether a server that satisfies the read's present fence may serve it. A `Node` stands for its last known incarnation. */
   allows(server: Source | Node, raise?: Raise): boolean {
     const { seen } = this.#read
-    if (seen === undefined || raise?.ceiling === seen.all || !this.#context.cluster.writable) return true
+    if (seen === undefined || raise?.ceiling === seen.all) return true
 
-    const source = requestSourceOf({ node: 'node' in server ? server.node : server, incarnation: server.incarnation })
-    return raise?.ceiling === neededOn(source, seen) || this.#callers.allows(this.#read, source)
+    const source = requestSourceOf('node' in server ? server : { node: server, incarnation: server.incarnation })
+    if (raise?.ceiling === neededOn(source, seen)) return true
+    return !this.#context.cluster.writable || this.#callers.allows(this.#read, source)
   }
 
   /** The higher fence for a read that {@link allows} has kept from `source`. Rejects only at its signal. */

@@ -50,6 +50,7 @@ export function fastest(options: FastestOptions = {}): Rung {
   checkOptions('fastest()', options, { ...PRIMARY_OPTIONS, ...REPLICA_OPTIONS })
   const { maxLagMs, stuckMs } = lagLimitsFor(options.maxLagMs)
   const limits = slotLimits(options)
+  const choice = { maxLagMs }
   return {
     name: 'fastest',
     fenced: true,
@@ -59,7 +60,7 @@ export function fastest(options: FastestOptions = {}): Rung {
     maxLagMs,
     stuckMs,
     step(situation) {
-      const ready = situation.needsPrimary ? undefined : pickReplica(situation, situation.fence, { maxLagMs })
+      const ready = situation.needsPrimary ? undefined : pickReplica(situation, situation.fence, choice)
       if (ready !== undefined && isNear(ready, situation.cluster)) return ready
       const primary = usablePrimary(situation)
       const isPrimarySooner = primary && ready && expectedAnswerMs(primary, situation) < expectedAnswerMs(ready, situation)
