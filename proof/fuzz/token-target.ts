@@ -47,8 +47,8 @@ export interface TokenTargetOptions {
 }
 
 /**
- * Tests forged tokens and tokens of other users. A session with such a token must equal a session without a token, and its reads
- * must go to the same nodes. There must be no error.
+ * Tests forged tokens and tokens of other users. A session with such a token must have the positions of a session without it, and
+ * they must lead to the same nodes. There must be no error.
  */
 export function tokenTarget({ createCodec = options => new TokenCodec(options) }: TokenTargetOptions = {}): Target<TokenCase> {
   const clock = new VirtualClock()

@@ -3,6 +3,7 @@ import { IN_SYNC_MUTANTS } from './in-sync.js'
 import { INTERRUPTION_MUTANTS } from './interruptions.js'
 import { KEY_CLIENT_MUTANTS } from './key-clients.js'
 import type { SourceMutant } from './mutant.js'
+import { NEXT_PAGE_MUTANTS } from './next-page.js'
 import { PLANNER_MUTANTS } from './planner.js'
 import { PROXY_MUTANTS } from './proxy.js'
 import { READERS_MUTANTS } from './readers.js'
@@ -19,6 +20,7 @@ export const MUTANTS: readonly SourceMutant[] = [
   ...IN_SYNC_MUTANTS,
   ...INTERRUPTION_MUTANTS,
   ...KEY_CLIENT_MUTANTS,
+  ...NEXT_PAGE_MUTANTS,
   ...PLANNER_MUTANTS,
   ...PROXY_MUTANTS,
   ...READERS_MUTANTS,

@@ -242,7 +242,10 @@ describe('an expired cookie', () => {
     site.user = 'bob'
     site.visit('write')
     site.user = 'ann'
-    expect(site.history.writes.includes(at(wrote))).toBe(true)
+    const { session } = site.open()
+    // The floor for the other user's token needs a later sample.
+    site.now++
+    expect(session.causal.here.writes.includes(at(wrote))).toBe(true)
   })
 
   test('is not forgotten by either release after a write that does not include it', () => {

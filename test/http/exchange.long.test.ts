@@ -436,7 +436,6 @@ describe('logging out', () => {
     const [own, anonymous, other] = [token(at(1), 'ann'), token(at(2)), token(at(3), 'ben')]
     const headers = { cookie: `${cookieOf(own)}; ${cookieOf(other)}`, 'tidemark-token': anonymous }
     const exchange = open(headers, { user: 'ann' })
-    void exchange.session.wrote(at(9))
     exchange.session.end()
     const response = new Headers()
     exchange.apply(response)

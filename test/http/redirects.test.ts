@@ -1,56 +1,10 @@
 /** What the page behind a redirect sees, on simulated servers. The primary is `a`, and its replica lacks the order. */
 import { describe, expect, test } from 'vitest'
-import { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
-import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../src/engines/simulated/simulated-database.js'
-import type { SimulatedSession } from '../../src/engines/simulated/simulated-session.js'
 import { readToken } from '../../src/http/protocol/carrier.js'
 import { notReady, primary, replica } from '../../src/index.js'
 import { twoRegions } from '../engines/simulated-regions.js'
-import { simulatedWorld } from '../engines/simulated-world.js'
-import { SECRET } from './fixtures.js'
+import { CLIENTS, findOrder, newShop, type Work } from './shop.js'
 import { PUBLIC, Visitor, type VisitorOptions } from './visitor.js'
-
-type Work = (session: SimulatedSession) => Promise<unknown>
-
-const findOrder: Work = session => session.read(['order'])
-
-async function newShop(config: Partial<SimulatedDatabaseConfig> = {}, client: VisitorOptions = {}) {
-  const { cluster, simulation, during, pass } = simulatedWorld(simulation => new SimulatedCluster(simulation))
-  const visitor = new Visitor(client)
-  const db = await startProcess('web')
-
-  function startProcess(from: string, wallOffsetMs = 0) {
-    const own = { from, clock: simulation.clock(from, { wallOffsetMs }), secret: SECRET, logger: { warn() {} } }
-    return during(() => simulatedDatabase(cluster, { ...own, nodes: [{ id: 'a' }, { id: 'b' }], ...config }))
-  }
-
-  async function placeOrder(value: string) {
-    await pass(1_000)
-    cluster.pauseReplay('b')
-    await during(() => db.write([['order', value]]))
-  }
-
-  function open(method: string, options = {}, on = db) {
-    const { session, respond } = visitor.open(on, method, options)
-    return { session, respond, run: (work: Work) => during(() => work(session)) }
-  }
-
-  async function submit(work = findOrder, { method = 'POST', status = 303, ...options } = {}) {
-    const { run, respond } = open(method, options)
-    await run(work)
-    respond(status)
-  }
-
-  async function page({ on = db, headers = {} } = {}) {
-    const { session, run, respond } = open('GET', {}, on)
-    const [row] = await run(findOrder)
-    respond(200, headers)
-    return { order: row?.value, ...session.lastOutcome }
-  }
-
-  await placeOrder('placed')
-  return { cluster, db, visitor, startProcess, pass, placeOrder, open, submit, page }
-}
 
 test.each([301, 302, 303, 307, 308])('the page behind a %i sees what the POST has found', async status => {
   const { submit, page } = await newShop()
@@ -99,11 +53,6 @@ test.each<[string, Work, object, object?]>([
 
   expect(visitor.jar.headers).toEqual({})
 })
-
-const CLIENTS: [string, VisitorOptions][] = [
-  ['a browser', {}],
-  ['a client without cookies', { byHeader: true }],
-]
 
 describe.each(CLIENTS)('%s', (_, client) => {
   test.each([0, 3_000, 25_000, -25_000])('sees the row, and returns to the replica, with a clock skew of %i ms', async skewMs => {

@@ -9,22 +9,28 @@ export interface VisitorOptions {
   /** The client keeps no cookies. */
   readonly byHeader?: boolean
   readonly user?: string
+  /** The application names the user by `identify()`, after the middleware. */
+  readonly identifiesLater?: boolean
   readonly headers?: Record<string, string>
 }
 
 export class Visitor {
   readonly jar = new Jar()
   readonly tokens = new TokenSet(undefined, 'tidemark')
+  user: string | undefined
   readonly #options: VisitorOptions
 
   constructor(options: VisitorOptions = {}) {
     this.#options = options
+    this.user = options.user
   }
 
   open<S extends HttpSession>(db: HttpDatabase<S>, method: string, options: ExchangeOptions = {}) {
-    const { byHeader, user, headers } = this.#options
+    const { byHeader, identifiesLater, headers } = this.#options
+    const user = identifiesLater ? undefined : this.user
     const carried = byHeader ? { 'Tidemark-Token': this.tokens.all().join() } : this.jar.headers
     const { session, apply } = tokenExchange(db, options)(new Headers({ ...headers, ...carried }), { method, user })
+    if (identifiesLater) void session.identify(this.user)
 
     const respond = (status: number, own = {}) => {
       const response = new Headers(own)

@@ -67,7 +67,7 @@ export function explainNextRead(token: string | undefined, options: ExplainOptio
     awaitsRegion &&
       "The read also needs the user's writes from other regions, whose arrival was not queried here. If they are missing, it waits for them or goes to their region.",
     fence.floor === 'dropped' &&
-      'Without a primary, it may miss rows that a redirect has seen, so its outcome would be eventual.',
+      'Without a primary, it may miss rows that a redirect has seen or another user has written, so its outcome would be eventual.',
     isTokenless(guarantee) &&
       `The guarantee is ${guarantee}: the read also needs the primary's position, which was not queried here.`,
     isStored && "The user's entry in the token store was not checked.",

@@ -4,6 +4,7 @@
  * - **The token store's** stands for writes that the store may lack (`store-mark.ts`).
  * - **That of expired tokens** stands for writes whose tokens the client has lost (`timed-floor.ts`).
  * - **That of a redirect** stands for the rows that its request has read (`redirect-floor.ts`).
+ * - **That of other users** stands for what the client wrote before a change of user (`other-user-floor.ts`).
  *
  * Floors stay beside the session's own positions, because a join could not be undone. A read without a primary must be able to
  * leave them out (`execution/floors.ts`).
@@ -24,6 +25,7 @@ export class Floors {
   #ofStore: History | undefined
   #timed: TimedFloor | undefined
   #redirect: Redirect | undefined
+  #hasOtherUsers = false
 
   constructor(context: FloorContext) {
     this.#context = context
@@ -38,7 +40,7 @@ export class Floors {
     return this.#ofStore
   }
 
-  /** One floor for both expired tokens and redirects: the later time covers the earlier one. */
+  /** One floor for expired tokens, redirects and other users: the latest time covers the earlier ones. */
   get timed(): TimedFloor | undefined {
     return this.#timed
   }
@@ -48,12 +50,18 @@ export class Floors {
     return this.#redirect
   }
 
+  /** Whether {@link timed} is for rows that this user has not written, which are not worth waiting for a silent primary. */
+  get leavesSilentPrimary(): boolean {
+    return this.#redirect !== undefined || this.#hasOtherUsers
+  }
+
   /** A copy with the same floors. It shares the primary's answer for {@link timed}, which holds for both. */
   fork(): Floors {
     const fork = new Floors(this.#context)
     fork.#ofStore = this.#ofStore
     fork.#timed = this.#timed
     fork.#redirect = this.#redirect
+    fork.#hasOtherUsers = this.#hasOtherUsers
     return fork
   }
 
@@ -62,6 +70,7 @@ export class Floors {
     this.addOfStore(other.#ofStore)
     this.#timed = laterOf(this.#timed, other.#timed)
     this.addRedirect(other.#redirect)
+    this.#hasOtherUsers ||= other.#hasOtherUsers
   }
 
   /** `history` with the token store's floor. */
@@ -97,6 +106,14 @@ export class Floors {
 
     this.#redirect = joinRedirects(this.#redirect, redirect)
     this.addAfter(redirect.before)
+  }
+
+  /** The client has written as other users before `time`, in milliseconds since 1970. */
+  addOtherUsers(time: number | undefined): void {
+    if (time === undefined) return
+
+    this.#hasOtherUsers = true
+    this.addAfter(time)
   }
 
   /** Tokens need not pass the redirect on any more. This session's reads keep its floor. */

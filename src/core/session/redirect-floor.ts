@@ -37,7 +37,12 @@ interface RedirectFloors {
 
 /** `seenAt`: when this process first saw the redirect's token. */
 export function redirectOf(issuedAt: number, seenAt: number): Redirect {
-  return { issuedAt, before: Math.min(seenAt, issuedAt + MAX_CLOCK_SKEW_MS) }
+  return { issuedAt, before: issuedBefore(issuedAt, seenAt) }
+}
+
+/** A time before which a token was issued, by this host's clock. */
+export function issuedBefore(issuedAt: number, seenAt: number): number {
+  return Math.min(seenAt, issuedAt + MAX_CLOCK_SKEW_MS)
 }
 
 /** A redirect whose floor covers both. */

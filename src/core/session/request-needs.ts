@@ -29,14 +29,14 @@ export interface RequestFacts {
   readonly hasCredentials: boolean
   /** The response has ended, or has become a WebSocket or an event stream. */
   readonly isOver: boolean
-  /** @internal The request may write, and has read rows that its session's positions may not include. */
+  /** @internal The request may write or has requested `latest`, and has read rows that its session's positions may lack. */
   readonly hasReadAhead?: boolean
-  /** @internal A read has run on the primary, or has seen as much. */
-  noteFreshRead?(): void
+  /** @internal A read has run on the primary, or has seen as much. `isRequested`: the application has requested `latest`. */
+  noteFreshRead?(isRequested: boolean): void
   /** @internal The session has got a position of the primary, which all its later reads need. */
   notePosition?(): void
   /** @internal Called after each read that sets {@link hasReadAhead}. */
-  onReadAhead?: (() => void) | undefined
+  onReadAhead?: ((isRequested: boolean) => void) | undefined
 }
 
 /** What a session knows. */

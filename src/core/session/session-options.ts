@@ -10,6 +10,7 @@ import type { RequestFacts } from './request-needs.js'
 export interface SessionOptions {
   /**
    * The ID of the user or tenant, as a string or an integer. Tokens are bound to it, and other users' tokens are rejected.
+   * While the primary is available, reads still see the writes of such a token, so a client misses none after a change of user.
    *
    * Because the user may have written on another device, Tidemark looks up the user's position in the token store. It uses
    * the primary's current position instead if the store has no entry, or if there is neither a store nor a valid token.

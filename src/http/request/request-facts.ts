@@ -31,7 +31,7 @@ export class HttpRequestFacts implements RequestFacts {
   readonly credentials: string | undefined
   mayWrite: boolean
   hasReadAhead = false
-  onReadAhead: (() => void) | undefined
+  onReadAhead: RequestFacts['onReadAhead']
   readonly #line: RequestLine
   #isOver: boolean
   #response: HeaderReader | undefined
@@ -57,10 +57,10 @@ export class HttpRequestFacts implements RequestFacts {
     return this.#isOver || isEventStream(this.#response?.get('Content-Type'))
   }
 
-  noteFreshRead(): void {
-    if (!this.mayWrite) return
+  noteFreshRead(isRequested: boolean): void {
+    if (!this.mayWrite && !isRequested) return
     this.hasReadAhead = true
-    this.onReadAhead?.()
+    this.onReadAhead?.(isRequested)
   }
 
   notePosition(): void {

@@ -23,9 +23,11 @@ export function linesFor(token: string, { session, received, lacksTokens, header
   return [[header, token], ...replaces(header, old)]
 }
 
-/** The token headers for a user who logs out: they remove the user's tokens from the client. */
-export function logoutLines({ session, received, header }: Reply): readonly Line[] {
-  return replaces(header, tokensEndedBy(session, received.header))
+/** The token headers for a user who logs out: they remove the user's tokens from the client, and add `token`. */
+export function logoutLines(token: string | undefined, { session, received, header }: Reply): readonly Line[] {
+  const ended = tokensEndedBy(session, received.header).filter(old => old !== token)
+  const removal = replaces(header, ended)
+  return token === undefined ? removal : [[header, token], ...removal]
 }
 
 function replaces(header: string, tokens: readonly string[]): readonly Line[] {

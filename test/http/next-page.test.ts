@@ -1,0 +1,176 @@
+/** Flows whose next page must show a row, although no token of that page's user has its position. A floor covers each. */
+import { describe, expect, test } from 'vitest'
+import { readToken } from '../../src/http/protocol/carrier.js'
+import { memoryTokenStore } from '../../src/index.js'
+import { isLastingLine } from './fixtures.js'
+import { CLIENTS, findOrder, newShop, type Work } from './shop.js'
+import { PUBLIC, type VisitorOptions } from './visitor.js'
+
+type Shop = Awaited<ReturnType<typeof newShop>>
+
+const changeOrder: Work = session => session.write([['order', 'changed']])
+const LATEST_GET = { method: 'GET', guarantee: 'latest' }
+
+/** The visitor has been here as both teams, and now acts for the old one. The replica has the order, and stands still. */
+async function shopOfTwoTeams(client: VisitorOptions = {}, hasStore = false): Promise<Shop> {
+  const shop = await newShop({ lostWrites: 'error', ...(hasStore && { store: memoryTokenStore() }) }, client)
+  for (const team of ['new', 'old']) {
+    shop.visitor.user = team
+    await shop.page()
+  }
+
+  shop.cluster.resumeReplay('b')
+  await shop.pass(1_000)
+  shop.cluster.pauseReplay('b')
+  return shop
+}
+
+async function switchTeam({ visitor, submit }: Shop): Promise<void> {
+  await submit(changeOrder)
+  visitor.user = 'new'
+}
+
+async function deleteAccount({ visitor, submit }: Shop): Promise<void> {
+  await submit(session => changeOrder(session).then(() => session.end()))
+  visitor.user = undefined
+}
+
+async function returnFromPayment({ placeOrder, submit }: Shop): Promise<void> {
+  await placeOrder('changed')
+  await submit(findOrder, LATEST_GET)
+}
+
+describe.each([
+  ['a change of user', switchTeam],
+  ['a logout that wrote', deleteAccount],
+  ['the redirect of a GET with latest', returnFromPayment],
+])('after %s,', (_, flow) => {
+  describe.each<[string, VisitorOptions, boolean?]>([
+    ...CLIENTS,
+    ['a browser with a store', {}, true],
+    ['a browser that is identified later', { identifiesLater: true }, true],
+  ])('%s', (_, client, hasStore) => {
+    test('sees the row, and returns to the replica', async () => {
+      const shop = await shopOfTwoTeams(client, hasStore)
+      const elsewhere = { on: await shop.startProcess('other', 3_000), headers: PUBLIC }
+      await flow(shop)
+      const pages = [await shop.page(elsewhere), await shop.page(), await shop.page()]
+      expect(pages.map(({ order }) => order)).toEqual(['changed', 'changed', 'changed'])
+
+      shop.cluster.resumeReplay('b')
+      await shop.placeOrder('paid')
+      expect(await shop.page(elsewhere)).toMatchObject({ node: 'b', order: 'changed', guarantee: 'read-your-writes' })
+    })
+
+    test('is served in an outage, and loses no write in a failover', async () => {
+      const shop = await shopOfTwoTeams(client, hasStore)
+      shop.cluster.cut('a', 'b')
+      await flow(shop)
+      shop.cluster.crash('a')
+      expect(await shop.page()).toMatchObject({ node: 'b', guarantee: 'eventual' })
+
+      shop.cluster.promote('b')
+      await shop.pass(5_000)
+      expect(await shop.page()).toMatchObject({ order: 'placed', guarantee: 'read-your-writes', possiblyLost: false })
+    })
+  })
+
+  test('a page leaves a silent primary', async () => {
+    const shop = await shopOfTwoTeams()
+    await flow(shop)
+    await shop.page()
+    shop.cluster.freeze('a')
+
+    expect(await shop.page()).toMatchObject({ node: 'b', guarantee: 'eventual' })
+  })
+
+  test('the floor outlasts the token cookies', async () => {
+    const shop = await shopOfTwoTeams({}, true)
+    await flow(shop)
+    await shop.pass(61_000)
+
+    const { cookies } = shop.visitor.jar
+    for (const [name, value] of cookies) if (!isLastingLine(`${name}=${value}`)) cookies.delete(name)
+    expect(await shop.page()).toMatchObject({ order: 'changed' })
+  })
+})
+
+describe("another user's token", () => {
+  test('changes nothing if it is forged', async () => {
+    const shop = await shopOfTwoTeams({ byHeader: true })
+    await switchTeam(shop)
+
+    const genuine = shop.visitor.tokens.all().at(-1)!
+    shop.visitor.tokens.update(`${genuine.slice(0, -8)}AAAAAAAA`, genuine.slice(-8))
+    expect(await shop.page()).toMatchObject({ node: 'b', order: 'placed' })
+  })
+
+  test('sets no floor once the user has a later position', async () => {
+    const shop = await shopOfTwoTeams({ byHeader: true })
+    await switchTeam(shop)
+    await shop.submit(changeOrder)
+    shop.cluster.resumeReplay('b')
+    await shop.placeOrder('paid')
+
+    expect(await shop.page({ on: await shop.startProcess('other') })).toMatchObject({ node: 'b', order: 'changed' })
+  })
+
+  test('covers the late writes that it announces', async () => {
+    const { visitor, open, page, pass } = await shopOfTwoTeams({ byHeader: true })
+    const socket = open('GET')
+    socket.respond(101)
+    visitor.user = 'new'
+    await page()
+    await pass(1_000)
+    await socket.run(changeOrder)
+
+    expect(await page()).toMatchObject({ order: 'changed' })
+  })
+})
+
+describe('a logout that wrote', () => {
+  test.each(CLIENTS)('leaves %s nothing of its user', async (_, client) => {
+    const shop = await newShop({}, { ...client, user: 'ann' })
+    await shop.submit(changeOrder, { status: 200 })
+    await deleteAccount(shop)
+
+    const { jar, tokens } = shop.visitor
+    const left = [...jar.cookies.values(), ...tokens.all()].map(value => readToken(value.split('.').at(-1)!))
+    expect(left).not.toEqual([])
+    for (const token of left) expect(token).toMatchObject({ binding: undefined, history: { writes: { isZero: true } } })
+  })
+
+  test('sets no cookie with commit wait', async () => {
+    const shop = await newShop({ guarantee: 'commit-wait', commitWaitMs: 100 })
+    await deleteAccount(shop)
+
+    expect(shop.visitor.jar.headers).toEqual({})
+  })
+})
+
+describe('a GET', () => {
+  test('passes on a single read with latest', async () => {
+    const { submit, page } = await newShop()
+    await submit(session => session.read(['order'], { guarantee: 'latest' }), { method: 'GET' })
+
+    expect(await page()).toMatchObject({ order: 'placed' })
+  })
+
+  test.each([
+    ['without a redirect', 200, {}],
+    ['whose redirect is for shared caches', 302, PUBLIC],
+  ])('with latest %s sets no cookie', async (_, status, headers) => {
+    const { run, respond } = (await newShop()).open('GET', { guarantee: 'latest' })
+    await run(findOrder)
+
+    expect(respond(status, headers).getSetCookie()).toEqual([])
+  })
+
+  test('that is latest only as a precaution sets no cookie', async () => {
+    const { session, run, respond } = (await newShop({}, { headers: { accept: 'text/event-stream' } })).open('GET')
+    await run(findOrder)
+
+    expect(session.lastOutcome).toMatchObject({ guarantee: 'latest' })
+    expect(respond(302).getSetCookie()).toEqual([])
+  })
+})
