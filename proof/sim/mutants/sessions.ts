@@ -75,7 +75,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/core/session/session-store.js',
-        find: 'this.#isUnknownToStore = true;\n            this.#allowForUnstoredWrites();',
+        find: 'this.#isUnknownToStore = position === undefined;\n            this.#allowForUnstoredWrites();',
         replace: '',
       },
     ],

@@ -468,6 +468,26 @@ describe('with a token store', () => {
     expect(other.history.uncertain).toBe(false)
   })
 
+  test.each<[string, TokenStore['get']]>([
+    ['is late', never],
+    ['fails', () => Promise.reject(new Error('down'))],
+  ])('a lookup that %s leaves the stored position as it is, and so does the next one, which is skipped', async (_, get) => {
+    const kept = memoryTokenStore()
+    await kept.raise('ann', at(1))
+    const { session, clock } = bench(storeOf({ get, raise: (...args) => kept.raise(...args) }))
+
+    for (const lookup of ['sent', 'skipped']) {
+      const one = session(undefined, { user: 'ann' })
+      await clock.advance(50)
+      expect(one.history.uncertain, lookup).toBe(true)
+
+      one.settle(at(9), one.causal.doubts)
+      await clock.advance(0)
+      expect(written(one), lookup).toBe(`${T1}@9`)
+      expect(await kept.get('ann'), lookup).toEqual(at(1))
+    }
+  })
+
   test('a store may answer null for an unknown user', async () => {
     const { session } = bench(storeOf({ get: async () => null as unknown as undefined }))
     const one = session(undefined, { user: 'ann' })

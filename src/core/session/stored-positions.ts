@@ -30,6 +30,9 @@ const EXPIRED_WITHIN_MS = 5_000
 /** At the start, the store's client may still be connecting. */
 const RECHECK_MS = 1_000
 
+/** The store has failed, was late, or was not asked because it is failing. It may well know the user. */
+export const NO_ANSWER = 'no-answer'
+
 export interface StoredPositionsOptions {
   readonly db?: string
   readonly log?: MarkContext['log']
@@ -89,14 +92,14 @@ export class StoredPositions {
   }
 
   /**
-   * The user's stored position, which is complete only together with the {@link floor}. `undefined` when the store does not
-   * know the user, or failed. Never rejects.
+   * The user's stored position, which is complete only together with the {@link floor}. `undefined` when the store has answered
+   * that it does not know the user. Never rejects.
    */
-  async get(user: string): Promise<Position | undefined> {
-    if (this.#backlog.isBehind) return undefined
+  async get(user: string): Promise<Position | typeof NO_ANSWER | undefined> {
+    if (this.#backlog.isBehind) return NO_ANSWER
     const now = this.#clock.now()
     if (this.#nextLookUpAt !== undefined) {
-      if (now < this.#nextLookUpAt) return undefined
+      if (now < this.#nextLookUpAt) return NO_ANSWER
       this.#nextLookUpAt = now + LOOKUP_RETRY_MS
     }
 
@@ -105,7 +108,7 @@ export class StoredPositions {
     if ('cause' in answer) {
       this.#nextLookUpAt = this.#clock.now() + LOOKUP_RETRY_MS
       this.#health.failed('get', answer.cause)
-      return undefined
+      return NO_ANSWER
     }
 
     this.#nextLookUpAt = undefined
