@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { Redis } from 'ioredis'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import * as mysql from '../../src/engines/mysql/index.js'
+import { markTable } from '../../src/engines/mysql/tables/mark-table.js'
 import * as postgres from '../../src/engines/postgres/index.js'
 import { grantsFor } from '../../src/engines/postgres/server/grants.js'
 import { type Ladder, replica } from '../../src/index.js'
@@ -143,6 +144,23 @@ function describeOutages(engine: 'postgres' | 'mysql', start: () => Promise<Clus
     granted.writer.cutOff()
     expect(await granted.reader.read('ann', await granted.writer.write('ann'))).toMatchObject({ isFound: true })
   })
+
+  if (engine === 'mysql') {
+    test.each([
+      ['sets no mark', '@@server_id', 0],
+      ["sets a mark if another server has inserted the table's row", '@@server_id + 1', 1],
+    ])('after the SQL of the warning, the first lookup %s', async (_, serverId, isMarked) => {
+      const { advice } = markTable(() => Promise.reject(new Error('not used')))
+      const setUp = advice.slice(advice.indexOf('CREATE'), advice.indexOf('; GRANT')).replace('@@server_id', serverId)
+      for (const sql of ['DROP TABLE IF EXISTS tidemark_store_mark', ...setUp.split(';')]) await cluster.query('primary', sql)
+
+      const { trusts } = await openReader()
+      await trusts('bob')
+
+      const rowOfTerm = 'SELECT ends > 0 AS isMarked FROM tidemark_store_mark WHERE LENGTH(reign) = 16'
+      await expect.poll(() => cluster.query('primary', rowOfTerm), PATIENCE).toEqual([{ isMarked }])
+    })
+  }
 
   test('a privileged process creates the table, logs nothing, and does not count its own statements', async () => {
     await cluster.query(

@@ -22,6 +22,14 @@ const CREATE =
   'floor_position blob, reign varbinary(16) NOT NULL) ENGINE = InnoDB'
 const FIRST_ROW = `INSERT INTO ${NAME} VALUES (1, ${NOW}, '', '${NO_FLOOR}', ?) ON DUPLICATE KEY UPDATE id = id`
 
+/**
+ * An operator's SQL cannot compute the term, so its row names the server, and the first lookup claims it for the current term.
+ * A row that held in every term would be wrong, because a failover can lose the mark that replaced it. A promoted replica has
+ * another id, so an unclaimed row counts as missing there.
+ */
+const OPERATORS_ROW = `INSERT IGNORE INTO ${NAME} VALUES (1, 0, '', '${NO_FLOOR}', @@server_id)`
+const CLAIM = `UPDATE ${NAME} SET reign = ? WHERE id = 1 AND reign = CAST(@@server_id AS BINARY)`
+
 /** `ends` always grows within a term, because it is the mark's version. Another server's clock does not count. */
 const SET = `INSERT INTO ${NAME} VALUES (1, ${NOW} + ${MARK_MS * 1_000}, ?, NULL, ?) ON DUPLICATE KEY UPDATE
   ends = GREATEST(IF(reign = VALUES(reign), ends + 1, 0), VALUES(ends)),
@@ -32,7 +40,7 @@ const SAVE_FLOOR = `UPDATE ${NAME} SET floor_position = ? WHERE id = 1 AND ends 
 
 const SETUP: TableSetUp = {
   name: NAME,
-  advice: `Run this in the application's database, with its user in place of "application": ${CREATE}; GRANT SELECT, INSERT, UPDATE ON ${NAME} TO application`,
+  advice: `Run this in the application's database, with its user in place of "application": ${CREATE}; ${OPERATORS_ROW}; GRANT SELECT, INSERT, UPDATE ON ${NAME} TO application`,
   async create(query) {
     await query(CREATE, [])
     await query(FIRST_ROW, [REIGN])
@@ -45,12 +53,22 @@ const SETUP: TableSetUp = {
 
 export function markTable(query: PrimaryQuery): MarkTable {
   const run = withTable(query, SETUP)
+
+  async function read(): ReturnType<PrimaryQuery> {
+    const found = await run(READ, [REIGN])
+    if (found.rows.length > 0) return found
+
+    // If this process may only read, the row stays missing, which is safe. An error would make it ignore all marks.
+    await query(CLAIM, [REIGN]).catch(() => {})
+    return await run(READ, [REIGN])
+  }
+
   return {
     name: NAME,
     advice: SETUP.advice,
     checkPrivileges: () => run(`EXPLAIN ${SET}`, ['', REIGN]),
     set: writer => run(SET, [writer, REIGN]),
-    read: () => run(READ, [REIGN]),
+    read,
     saveFloor: (version, floor) => run(SAVE_FLOOR, [floor, BigInt(version), REIGN]),
   }
 }
