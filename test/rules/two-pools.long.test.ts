@@ -1,5 +1,5 @@
 /** `db.primary.pool` and `db.replica.pool` in real requests. The replica is paused throughout, and lacks a commit. */
-import { beforeAll, describe, expect, test } from 'vitest'
+import { beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { collect } from '../support/failover.js'
 import { afterChecks } from '../support/replicas.js'
 import { until } from '../support/until.js'
@@ -210,6 +210,45 @@ describeRule('two pools keep their routing', { schema }, servers => {
         const status = await client.query(STATUS).finally(client.release)
 
         expect(status).toMatchObject([{ Replica_SQL_Running: 'No' }])
+      })
+    })
+  }
+
+  if (servers.engine === 'postgres') {
+    describe("the replica pool, like a plain pool on PostgreSQL's replica", () => {
+      const CHECKS = [
+        'SELECT pg_last_wal_replay_lsn() IS NOT NULL AND pg_is_in_recovery() AS standby',
+        'SELECT count(*) = 1 AS standby FROM pg_stat_wal_receiver',
+        'SELECT CASE WHEN pg_is_in_recovery() THEN true ELSE pg_current_wal_lsn() IS NULL END AS standby',
+      ]
+
+      test('answers a lag check from there in every mode, even for an author whose reads have moved', async () => {
+        async function story({ db, send }: Stage) {
+          const isStandby = async (side: Side, sql: string) => (await send(side, sql))[0].standby
+          await send('primary', insert())
+          return {
+            checks: await Promise.all(CHECKS.map(sql => isStandby('replica', sql))),
+            withData: await isStandby('replica', 'SELECT count(*), pg_is_in_recovery() AS standby FROM notes'),
+            hinted: await isStandby('replica', `/* tidemark: primary */ ${CHECKS[0]}`),
+            otherPools: [await isStandby('primary', CHECKS[0]), (await db.pool.query(CHECKS[0])).rows[0].standby],
+          }
+        }
+
+        // A transaction or a cursor stays on the server that its session needs.
+        const singleStatements = [...shops, withoutTokens[0]].map(shop => ({
+          ...shop,
+          paths: shop.paths.filter(({ name }) => !/transaction|cursor/.test(name)),
+        }))
+        const expected = { checks: [true, true, true], withData: false, hinted: false, otherPools: [false, false] }
+        await expectOf(inPost(story), expected, singleStatements)
+      })
+
+      test('answers a lag check from there for a client that is pinned to the primary', async () => {
+        const client = await DRIVERS.postgres.checkOut(withoutTokens[1].db.replica.pool)
+        onTestFinished(() => client.release())
+        await client.query('SELECT pg_backend_pid()')
+
+        for (const sql of CHECKS) expect(await client.query(sql), sql).toEqual([{ standby: true }])
       })
     })
   }

@@ -93,7 +93,7 @@ export class TwoPools {
 }
 
 /** The pool that emits the events of a node's connections, and counts them. */
-export function sideOfNode({ node, spec }: Pick<SharedNode, 'node' | 'spec'>): PoolSide {
-  const isPrimary = node.role === undefined ? spec.definesCluster : node.role === 'primary'
+export function sideOfNode({ node }: Pick<SharedNode, 'node'>): PoolSide {
+  const isPrimary = node.role === undefined ? node.definesCluster : node.role === 'primary'
   return isPrimary && !node.balanced ? 'primary' : 'replica'
 }

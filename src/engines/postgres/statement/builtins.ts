@@ -3,6 +3,29 @@
  * label decides: VOLATILE ones run on the primary, STABLE and IMMUTABLE ones may run on a standby.
  */
 
+/** These show the state of recovery, which only a standby has. */
+export const OF_RECOVERY: readonly string[] = [
+  'pg_is_in_recovery pg_last_wal_receive_lsn pg_last_wal_replay_lsn pg_last_xact_replay_timestamp',
+  'pg_is_wal_replay_paused pg_get_wal_replay_pause_state',
+].flatMap(words)
+
+/** What a lag check may call besides {@link OF_RECOVERY}. None of them reads a table, or uses the state of its connection. */
+export const OF_LAG_CHECKS: ReadonlySet<string> = new Set(
+  [
+    // positions, also for the branch of a CASE that is meant for a primary
+    'pg_wal_lsn_diff pg_lsn pg_current_wal_lsn pg_current_wal_flush_lsn pg_current_wal_insert_lsn pg_size_pretty',
+    // the server
+    'version current_database inet_server_addr inet_server_port host pg_postmaster_start_time',
+    // times
+    'now clock_timestamp statement_timestamp transaction_timestamp age extract date_part date_trunc timezone',
+    'make_interval justify_interval to_timestamp',
+    // numbers and aggregates
+    'abs round trunc floor ceil ceiling count min max sum avg bool_and bool_or',
+    // formatting
+    'to_char concat concat_ws format lower upper to_json to_jsonb row_to_json json_agg jsonb_agg json_build_object jsonb_build_object',
+  ].flatMap(words),
+)
+
 /**
  * Built-in functions that may run on a standby, although they are labelled VOLATILE. Their result differs from call
  * to call, but they write nothing and leave nothing behind.
@@ -12,9 +35,7 @@ export const HARMLESS: ReadonlySet<string> = new Set(
     // random values, the clock, waiting
     'random random_normal array_shuffle array_sample gen_random_uuid uuidv4 uuidv7',
     'clock_timestamp timeofday current_query pg_sleep pg_sleep_for pg_sleep_until',
-    // the state of recovery, which only a standby has
-    'pg_is_in_recovery pg_last_wal_receive_lsn pg_last_wal_replay_lsn pg_last_xact_replay_timestamp',
-    'pg_is_wal_replay_paused pg_get_wal_replay_pause_state',
+    ...OF_RECOVERY,
     // sizes and shapes of relations: the same on a physical standby
     'pg_relation_size pg_table_size pg_indexes_size pg_total_relation_size pg_database_size pg_tablespace_size',
     'pg_partition_tree pg_partition_ancestors pg_collation_actual_version',

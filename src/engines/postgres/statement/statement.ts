@@ -77,6 +77,10 @@ export interface Statement {
   readonly writesNothing?: boolean
   /** @internal Whether the text itself writes, so that a read-only server refuses it. Code that it calls does not count. Default false. */
   readonly writesByText?: boolean | undefined
+  /** @internal Whether `db.replica.pool` sends it to a replica even if `db.pool` does not. Default false. */
+  readonly suitsReadPool?: boolean | undefined
+  /** @internal Whether the text asks a server how far its replication is. Default false. */
+  readonly showsReplication?: boolean | undefined
   /** What the text itself does with its session. `Classified` adds the code that it reaches. */
   readonly ownUse: SessionUse
   /**

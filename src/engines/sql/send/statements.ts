@@ -25,6 +25,7 @@ import type { Classifier } from '../statement/classified.js'
 import { consequencesOf } from '../statement/consequences.js'
 import { logLongRead } from '../statement/skim.js'
 import type { Input, NodeOf, SqlTypes, Values } from '../statement/sql-types.js'
+import { sideOfNode } from '../two-pools.js'
 import { BeginDeferral } from './begin-deferral.js'
 import { DryRunRefusals } from './dry-run-refusals.js'
 import { countIfMoved } from './moved-reads.js'
@@ -32,6 +33,7 @@ import { OpenWork } from './open-work.js'
 import type { Opening } from './opening.js'
 import { primaryReasonOf } from './primary-reason-of.js'
 import { refusalOf } from './refusals.js'
+import { isReadOfReplicaPool, lagCheckOptions } from './replica-pool.js'
 
 /** Thrown by an engine when a replica cannot run a read, so that the primary runs it. */
 export class PrimaryNeeded {
@@ -136,6 +138,7 @@ export abstract class SqlStatements<T extends SqlTypes> {
   /** Decides whether a statement may run on a replica. The option `on` overrides that. `lease`: its connection, if known. */
   classify(text: string | undefined, options?: StatementOptions, lease?: T['lease']): T['classified'] {
     const classified = this.classifyOn(text, lease)
+    if (!classified.standby && isReadOfReplicaPool(classified.statement, options)) return { ...classified, standby: true }
     if (options?.on === undefined || (options.on === 'replica') === classified.standby) return classified
     const standby = options.on === 'replica' && !this.classifier.writesElsewhere?.(text)
     return { ...classified, standby, forced: standby }
@@ -252,6 +255,10 @@ export abstract class SqlStatements<T extends SqlTypes> {
     const refusal = refusalOf(classified, text, options)
     if (refusal !== undefined) return Promise.reject(refusal)
 
+    // A lag check of the replica pool leaves its session and its client's connection.
+    const forLagCheck = classified.statement.showsReplication && lagCheckOptions(classified.statement, options)
+    if (forLagCheck && this.#hasReplica()) return this.run('eventual', input, values, forLagCheck)
+
     const statement = { input, values, text, classified, options, on, firstSentAt: undefined }
     const needsPrimary = on !== undefined || scope === 'primary' || options.side === 'primary'
     const isRead = classified.standby && !needsPrimary && !this.opening.isPending
@@ -266,6 +273,11 @@ export abstract class SqlStatements<T extends SqlTypes> {
     const { context } = this.executor
     const onServed = options.logEntry?.noteOutcome
     return readSoonest({ session: scope as Querying, options, signal: options.signal, context, elsewhere, here, there, onServed })
+  }
+
+  /** A replica that is down counts too. */
+  #hasReplica(): boolean {
+    return this.executor.cluster.nodes.some(node => sideOfNode({ node }) === 'replica')
   }
 
   /**

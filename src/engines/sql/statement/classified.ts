@@ -14,6 +14,10 @@ export interface SqlStatement extends StatementFacts {
   readonly writesNothing?: boolean
   /** @internal Whether the text itself writes, so that a read-only server refuses it. Code that it calls does not count. Default false. */
   readonly writesByText?: boolean | undefined
+  /** @internal Whether `db.replica.pool` sends it to a replica even if `db.pool` does not. Default false. */
+  readonly suitsReadPool?: boolean | undefined
+  /** @internal Whether the text asks a server how far its replication is. Default false. */
+  readonly showsReplication?: boolean | undefined
   /** Whether the text is too long to parse, so that its kind is only what `skim` has found. Default false. */
   readonly isSkimmed?: boolean
   /** Whether the text has more than one statement. */

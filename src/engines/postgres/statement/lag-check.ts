@@ -1,0 +1,22 @@
+/** Recognizes a read that asks a standby about its own replication. `sql/send/replica-pool.ts` routes it. */
+import { OF_LAG_CHECKS, OF_RECOVERY } from './builtins.js'
+import type { Name, Statement } from './statement.js'
+
+const RECEIVER = 'pg_stat_wal_receiver'
+const VIEWS = [RECEIVER, 'pg_stat_replication', 'pg_stat_recovery_prefetch', 'pg_stat_database_conflicts']
+
+const isOfRecovery = ({ name }: Name) => OF_RECOVERY.includes(name) || name === 'pg_stat_get_wal_receiver'
+const mayBeBuiltIn = ({ schema }: Name) => schema === undefined || schema === 'pg_catalog'
+
+/**
+ * A lag check ignores its session's writes, so a read that may also return the application's data is none. The text alone
+ * decides, because a client that is pinned to the primary does not wait for the catalog.
+ */
+export function isLagCheck({ functions, relations }: Pick<Statement, 'functions' | 'relations'>): boolean {
+  const showsRecovery = functions.some(isOfRecovery) || relations.some(({ name }) => name === RECEIVER)
+  return (
+    showsRecovery &&
+    functions.every(each => mayBeBuiltIn(each) && (isOfRecovery(each) || OF_LAG_CHECKS.has(each.name))) &&
+    relations.every(each => mayBeBuiltIn(each) && VIEWS.includes(each.name))
+  )
+}
