@@ -1,6 +1,7 @@
 import { IDLE_CONNECTION_MUTANTS } from './idle-connections.js'
 import { IN_SYNC_MUTANTS } from './in-sync.js'
 import { INTERRUPTION_MUTANTS } from './interruptions.js'
+import { KEPT_FOR_READS_MUTANTS } from './kept-for-reads.js'
 import { KEY_CLIENT_MUTANTS } from './key-clients.js'
 import type { SourceMutant } from './mutant.js'
 import { NEXT_PAGE_MUTANTS } from './next-page.js'
@@ -19,6 +20,7 @@ export const MUTANTS: readonly SourceMutant[] = [
   ...IDLE_CONNECTION_MUTANTS,
   ...IN_SYNC_MUTANTS,
   ...INTERRUPTION_MUTANTS,
+  ...KEPT_FOR_READS_MUTANTS,
   ...KEY_CLIENT_MUTANTS,
   ...NEXT_PAGE_MUTANTS,
   ...PLANNER_MUTANTS,
