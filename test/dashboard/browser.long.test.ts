@@ -6,7 +6,7 @@ import type { Tidemark } from '../../src/engines/postgres/index.js'
 import { errorBudget } from '../../src/observe/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { CompiledCli } from '../cli/compiled-cli.js'
-import { openWaiting } from '../support/database.js'
+import { openWaiting, until } from '../support/database.js'
 import { chromiumMissing, launch, type Served, serve } from './served-dashboard.js'
 
 const HOSTILE = '<img src=x onerror="document.title=\'owned\'"><script>document.title="owned"</script>'
@@ -224,9 +224,67 @@ describe.skipIf(chromiumMissing !== undefined)(`in Chromium${title}`, () => {
     expect(wrong).toEqual([])
   })
 
+  test('on a phone, the line to each replica passes beside the other replicas', async () => {
+    await open({ viewport: { width: 360, height: 740 } })
+    const edges = (selector: string, side: string) =>
+      page.evaluate<number[]>(`[...document.querySelectorAll('${selector}')].map(each => each.getBoundingClientRect().${side})`)
+
+    const lineEnds = await edges('#topology path', 'right')
+    expect(lineEnds).toHaveLength(2)
+    expect(lineEnds.map(Math.round)).toEqual((await edges('.node[data-role=replica]', 'left')).map(Math.round))
+  })
+
+  test.each([360, 1280])('at %i pixels, the labels of the time axis do not overlap', async width => {
+    await open({ viewport: { width, height: 740 } })
+    // Records the labels of a chart's last drawing, because a canvas keeps only pixels.
+    await page.evaluate(`{
+      const context = document.querySelector('#latency canvas').getContext('2d')
+      context.clearRect = () => { window.labels = [] }
+      context.fillText = (text, x) => {
+        if (String(text).includes(':')) labels.push({ text, x, width: context.measureText(text).width })
+      }
+      window.labels = []
+    }`)
+    let labels: { text: string; x: number; width: number }[] = []
+    await until(async () => {
+      labels = await page.evaluate('labels')
+      return labels.length > 0
+    }, 'the axis has labels')
+
+    for (const [index, label] of labels.entries()) {
+      expect(label.text).toMatch(/^\d\d:\d\d:\d\d$/)
+      expect(label.x + label.width).toBeLessThan(labels[index + 1]?.x ?? Number.POSITIVE_INFINITY)
+    }
+  })
+
+  test('rounds shares to one decimal, but never to none or all', async () => {
+    const stats = db.stats()
+    let byRung = { replica: 108, primary: 1 }
+    const counted = await serve(cli, {
+      name: 'shares',
+      system: db.system,
+      waiting: 0,
+      status: () => db.status(),
+      explain: (...input) => db.explain(...input),
+      stats: () => ({ ...stats, reads: { ...stats.reads, byRung } }),
+    })
+    onTestFinished(() => counted.stop())
+    await open()
+    await page.goto(counted.url)
+    const shares = () => page.locator('#rungs td:nth-child(3)').allInnerTexts()
+
+    await expect.poll(shares).toEqual(['99.1 %', '0.9 %'])
+    byRung = { replica: 100_000, primary: 1 }
+    await expect.poll(shares).toEqual(['> 99.9 %', '< 0.1 %'])
+  })
+
   // The last: the cluster is another one afterwards.
   test('after a promotion it shows the new primary, and the problem of a replica that does not follow it', async () => {
     await open()
+    const lagLines = () => page.locator('#staleness .u-label').allInnerTexts()
+    await expect.poll(() => text('#staleness figcaption')).not.toContain('unknown')
+    expect(await lagLines()).toEqual([HOSTILE, 'far'])
+
     await cluster.kill('primary')
     await cluster.promote('replica-1', { repoint: false })
     const far = page.locator('.node[data-node=far]')
@@ -236,6 +294,7 @@ describe.skipIf(chromiumMissing !== undefined)(`in Chromium${title}`, () => {
     await expect.poll(() => shown.count()).toBe(1)
     expect(await shown.innerText()).toContain(HOSTILE)
     await expect.poll(() => text('#numbers')).toMatch(/failovers\s+1/)
+    expect(await lagLines()).toContain(HOSTILE)
     expect(wrong).toEqual([])
   })
 })

@@ -28,13 +28,21 @@ function element(tag, attributes = {}, ...children) {
 
 const whole = new Intl.NumberFormat('en')
 const short = new Intl.NumberFormat('en', { maximumSignificantDigits: 3 })
+const tenths = new Intl.NumberFormat('en', { maximumFractionDigits: 1 })
 const ms = value => (value === null || value === undefined ? 'unknown' : `${short.format(value)} ms`)
-const share = value => (value === null ? '–' : `${short.format(value * 100)} %`)
 const behind = node => {
   const [amount, unit] = node.behindBytes == null ? [node.behind, 'transactions'] : [node.behindBytes, 'bytes']
   return amount == null ? 'behind by an unknown amount' : `behind by ${whole.format(amount)} ${unit}`
 }
-const time = at => new Date(at).toLocaleTimeString()
+const time = at => new Date(at).toLocaleTimeString('en', { hourCycle: 'h23' })
+
+/** A percentage with at most one decimal. Rounding never turns a few reads into none, or most reads into all. */
+function share(value) {
+  if (value === null) return '–'
+  if (value > 0 && value < 0.001) return '< 0.1 %'
+  if (value > 0.999 && value < 1) return '> 99.9 %'
+  return `${tenths.format(value * 100)} %`
+}
 
 /* ---- the nodes ---- */
 
@@ -87,7 +95,7 @@ function showTopology(nodes) {
 
 /**
  * Draws a line from the primary's card to each replica's card: sideways when the cards stand side by side,
- * otherwise downwards.
+ * otherwise down the left margin, so that it passes behind no other replica's card.
  */
 function drawLines() {
   const svg = $('#topology svg')
@@ -103,10 +111,10 @@ function line(card, from, origin) {
   const path = document.createElementNS('http://www.w3.org/2000/svg', 'path')
   path.dataset.state = card.dataset.state
   const sideways = to.left >= from.right
-  const [x1, y1] = sideways ? [from.right, from.top + from.height / 2] : [from.left + 24, from.bottom]
-  const [x2, y2] = sideways ? [to.left, to.top + to.height / 2] : [to.left + 24, to.top]
+  const [x1, y1] = sideways ? [from.right, from.top + from.height / 2] : [(from.left + to.left) / 2, from.bottom]
+  const [x2, y2] = [to.left, to.top + to.height / 2]
   const [a, b, c, d] = [x1 - origin.left, y1 - origin.top, x2 - origin.left, y2 - origin.top]
-  const bend = sideways ? `C ${a + 50} ${b}, ${c - 50} ${d}, ${c} ${d}` : `L ${c} ${d}`
+  const bend = sideways ? `C ${a + 50} ${b}, ${c - 50} ${d}, ${c} ${d}` : `V ${d} H ${c}`
   path.setAttribute('d', `M ${a} ${b} ${bend}`)
   return path
 }
@@ -114,6 +122,9 @@ function line(card, from, origin) {
 /* ---- the charts ---- */
 
 const COLOURS = ['#0b8fb8', '#d97706', '#16a34a', '#9333ea', '#dc2626', '#0d9488', '#ca8a04', '#db2777']
+/** The intervals between the labels of the time axis, in seconds, and the pixels that each label needs. */
+const TIME_STEPS = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 1_800, 3_600]
+const TIME_LABEL_WIDTH = 80
 /** @type {any[]} */
 let points = []
 const charts = new Map()
@@ -130,8 +141,11 @@ function showChart(id, labels, valueAt) {
     return
   }
   made?.plot.destroy()
-  const plot = new uPlot(options(figure, labels), data, figure)
-  charts.set(id, { plot, labels })
+
+  // A line keeps its colour when a failover adds or removes another line.
+  const colourOrder = [...new Set([...(made?.colourOrder ?? []), ...labels])]
+  const plot = new uPlot(options(figure, labels, colourOrder), data, figure)
+  charts.set(id, { plot, labels, colourOrder })
   describe(figure, labels, valueAt)
 }
 
@@ -142,22 +156,30 @@ function describe(figure, labels, valueAt) {
   figure.querySelector('figcaption').textContent = said ? `Now: ${said}` : 'No data yet'
 }
 
-function options(figure, labels) {
+function options(figure, labels, colourOrder) {
   const axis = { stroke: () => style('--soft'), grid: { stroke: () => style('--line'), width: 1 }, ticks: { show: false } }
+  const timeLabels = (_, seconds) => seconds.map(second => time(second * 1_000))
   return {
     width: figure.clientWidth,
     height: 200,
+    // Half of the last time label can extend beyond the plot.
+    padding: [null, TIME_LABEL_WIDTH / 2 - 10, null, null],
     cursor: { y: false },
     // The newest values stand above the chart as text.
     legend: { live: false },
     scales: { y: { range: (_, __, max) => [0, Math.max(1, max ?? 1) * 1.1] } },
-    axes: [axis, { ...axis, size: 56 }],
+    axes: [
+      { ...axis, size: 30, space: TIME_LABEL_WIDTH, incrs: TIME_STEPS, values: timeLabels },
+      { ...axis, size: 56 },
+    ],
     series: [
       {},
       ...labels.map((label, index) => ({
         label,
-        stroke: COLOURS[index % COLOURS.length],
+        stroke: COLOURS[colourOrder.indexOf(label) % COLOURS.length],
         width: 2,
+        // Replicas often lag equally, and a solid line would then hide those below it.
+        dash: index === 0 ? [] : [12 / index, 4].map(length => length * devicePixelRatio),
         spanGaps: false,
         points: { show: false },
         value: (_, value) => ms(value),
@@ -167,7 +189,9 @@ function options(figure, labels) {
 }
 
 function showCharts(nodes) {
-  const replicas = nodes.filter(node => node.role !== 'primary').map(node => node.node)
+  // A primary's lag is 0, so one that has lagged was a replica at that time.
+  const wasReplica = ({ node }) => points.some(point => point.staleness[node] > 0)
+  const replicas = nodes.filter(node => node.role !== 'primary' || wasReplica(node)).map(node => node.node)
   const regions = nodes.flatMap(node => node.regionLag ?? []).map(({ from }) => `from region ${from}`)
   showChart('staleness', [...replicas, ...regions], (point, node) =>
     Object.hasOwn(point.staleness, node) ? point.staleness[node] : null,
