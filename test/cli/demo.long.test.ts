@@ -6,6 +6,7 @@ import { createServer, IncomingMessage, request, ServerResponse } from 'node:htt
 import { type AddressInfo, Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import type { BrowserContextOptions, Page } from 'playwright-core'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { Browser, UnavailableError } from '../../src/cli/demo/browser.js'
 import { evaluate } from '../../src/cli/demo/once.js'
@@ -219,21 +220,91 @@ describe('the page', () => {
     expect(await new Browser(url, NO_SIGNAL).get('/feed')).toContain('Just in time')
   })
 
-  test.skipIf(chromiumMissing !== undefined)('on a phone, the first screen has the photos and names the policy', async () => {
-    const browser = await launch()
-    onTestFinished(() => browser.close())
-    const viewport = { width: 390, height: 664 }
-    const page = await browser.newPage({ viewport })
-    page.setDefaultTimeout(PATIENCE_MS)
-    await page.goto(url)
-    await page.getByLabel('Modes take turns').uncheck()
-    await page.getByLabel('Tidemark: sessions').click()
-    await page.getByRole('link', { name: 'Tidemark: sessions' }).waitFor()
-    await page.locator('#profile li').first().waitFor({ state: 'attached' })
+  describe.skipIf(chromiumMissing !== undefined)('in Chromium', () => {
+    async function newPage(options?: BrowserContextOptions): Promise<Page> {
+      const browser = await launch()
+      onTestFinished(() => browser.close())
 
-    const bottom = "document.querySelector('#profile li').getBoundingClientRect().bottom + scrollY"
-    expect(await page.evaluate(bottom)).toBeLessThan(viewport.height)
-    expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(viewport.width)
+      const page = await browser.newPage(options)
+      page.setDefaultTimeout(PATIENCE_MS)
+      return page
+    }
+
+    /** Opens the page with stopped timers, so that it posts and passes the turn only when the test advances its clock. */
+    async function openStopped(policy: PolicyName): Promise<Page> {
+      onTestFinished(async () => void (await settings({ lagMs: String(LAG_MS) })))
+      await settings({ policy, lagMs: '60000', reset: '1' })
+
+      const page = await newPage({ reducedMotion: 'reduce' })
+      await page.clock.install({ time: 0 })
+      await page.clock.pauseAt(3_600_000)
+      await page.goto(url)
+      return page
+    }
+
+    async function postByHand(page: Page, caption: string): Promise<void> {
+      await page.getByLabel('Caption').fill(caption)
+      await page.keyboard.press('Enter')
+      await page.locator('#profile').getByText(caption).waitFor()
+    }
+
+    test('the log shows the token ahead of the replicas until they reach it, and explains each read', async () => {
+      const page = await openStopped('tidemark')
+      const text = (selector: string) => page.locator(selector).innerText()
+      const stem = (selector: string) => `parseFloat(getComputedStyle(document.querySelector('${selector}'), '::before').left)`
+      const pixelsBehind = (node: string) => page.evaluate<number>(`${stem('#token')} - ${stem(`[data-mark=${node}]`)}`)
+      const reload = () =>
+        page
+          .getByRole('button', { name: 'Reload' })
+          .click()
+          .then(() => text('#why'))
+
+      await postByHand(page, 'Marked')
+      await expect.poll(() => text('#token code')).toMatch(/^0\/[0-9A-F]+$/)
+      await expect.poll(reload).toMatch(/^The primary db-1 answered her last read, because no replica/)
+      await expect.poll(reload).toContain(`her token (${await text('#token code')})`)
+      await expect.poll(() => text('[data-mark=db-2]')).toContain('behind her token')
+      await expect.poll(() => pixelsBehind('db-2')).toBeGreaterThan(0)
+      await expect.poll(() => pixelsBehind('db-1')).toBeLessThanOrEqual(0)
+      await page.locator('[data-policy=tidemark] [data-count=violations][data-verdict=good]').waitFor()
+
+      await settings({ lagMs: '0' })
+      await expect.poll(() => text('[data-mark=db-2]')).toContain('has reached her token')
+      await expect.poll(() => pixelsBehind('db-2')).toBeLessThanOrEqual(0)
+      await expect.poll(reload).toMatch(/^Replica db-[23] answered her last read, because it had reached her token/)
+
+      await settings({ policy: 'primary' })
+      await expect.poll(() => text('#token')).toMatch(/token\s+not used in this mode/)
+    })
+
+    test('a post by hand stops the automatic posts, reloads and turns', async () => {
+      const page = await openStopped('any replica')
+      // After this automatic post, its reload is pending.
+      await page.clock.runFor(400)
+      await page.locator('#profile .missing').waitFor()
+
+      await postByHand(page, 'By hand')
+      await page.clock.runFor(20_000)
+      // The author's requests run in order, so any automatic one has ended before this one.
+      await postByHand(page, 'Once more')
+
+      expect((await state()).policy).toBe('any replica')
+      expect(await scoreOf('any replica')).toMatchObject({ writes: 3, ownReads: 3 })
+    })
+
+    test('on a phone, the first screen has the photos and names the policy', async () => {
+      const viewport = { width: 390, height: 664 }
+      const page = await newPage({ viewport })
+      await page.goto(url)
+      await page.getByLabel('Modes take turns').uncheck()
+      await page.getByLabel('Tidemark: sessions').click()
+      await page.getByRole('link', { name: 'Tidemark: sessions' }).waitFor()
+      await page.locator('#profile li').first().waitFor({ state: 'attached' })
+
+      const bottom = "document.querySelector('#profile li').getBoundingClientRect().bottom + scrollY"
+      expect(await page.evaluate(bottom)).toBeLessThan(viewport.height)
+      expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(viewport.width)
+    })
   })
 
   test('numbers arrive without being requested', async () => {
@@ -373,6 +444,7 @@ describe('a failover', () => {
     expect([/^db-[23]$/.test(primary), failover.promotions]).toEqual([true, 1])
     expect(failover.story).toMatch(/^“db-1” was killed and “db-[23]” promoted: no primary for \d+\.\d s\./)
     expect(scores[2]!.violations).toBe(0)
+    await expect.poll(async () => (await state()).positions[primary]?.timeline).toMatch(/\/2$/)
     expect(stderr.split('\n').length).toBeLessThan(20)
   })
 
@@ -410,7 +482,7 @@ describe('presets', () => {
       expect([changed.preset, changed.scores[2]!.reads]).toEqual([preset, 0])
       expect(await author.get('/me')).toMatch(/Your photo is here/)
       expect(await author.post('/photos', { caption: `With ${preset}` })).toMatch(/Your photo is here/)
-      expect(await (await fetch(url)).text()).toContain(` selected>${preset}</option>`)
+      expect(await (await fetch(url)).text()).toMatch(new RegExp(` selected>[A-Z][a-z ]+ \\(${preset}\\)</option>`))
     }
     demo.kill('SIGINT')
     await once(demo, 'exit')

@@ -174,6 +174,13 @@ describe.skipIf(chromiumMissing !== undefined)(`the page in Chromium${title}`, {
     await verdict('tidemark').filter({ hasText: 'Your photo has not arrived here yet, and Tidemark reported it' }).waitFor()
     await feed('eu').filter({ hasText: 'Storm' }).waitFor()
     expect(await feed('us').innerText()).not.toContain('Storm')
+
+    const count = (policy: PolicyName, name: keyof Score) => page.locator(`[data-policy=${policy}] [data-count=${name}]`)
+    await expect.poll(() => count('tidemark', 'lostWritesReported').innerText()).toMatch(/^[1-9]\d*\s+answered\s+“not here yet”/)
+    expect(await count('tidemark', 'lostWritesReported').getAttribute('data-verdict')).toBe('warn')
+    expect(await count('tidemark', 'violations').getAttribute('data-verdict')).toBe('none')
+    await expect.poll(() => count('home-region', 'failedRequests').getAttribute('data-verdict')).toBe('bad')
+
     await page.getByRole('button', { name: 'Plug in Frankfurt' }).click()
     for (const region of ['us', 'ap']) await feed(region).filter({ hasText: 'Storm' }).waitFor()
   })

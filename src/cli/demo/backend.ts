@@ -7,6 +7,7 @@ import { startDashboard } from './demo-dashboard.js'
 import { type DemoEngine, demoEngine } from './demo-engine.js'
 import { LaggingCluster, type LaggingClusterOptions } from './lagging-cluster.js'
 import { anyReplica, type NamedPool, onlyPrimary, type Policy, type Roles } from './policies.js'
+import { type ServerPositions, serverPositions } from './replication-log.js'
 import type { PolicyName } from './scoreboard.js'
 import { TidemarkPolicy } from './tidemark-policy.js'
 
@@ -79,6 +80,11 @@ export class Backend {
   clusterOf(policy: PolicyName): LaggingCluster {
     const [shared, ofCommitWait] = this.#clusters
     return policy === 'commit wait' ? ofCommitWait : shared
+  }
+
+  /** The positions in the cluster that `policy` uses. */
+  positionsOf(policy: PolicyName): ServerPositions {
+    return serverPositions(policy === 'commit wait' ? this.#withCommitWait : this.#tidemark.db)
   }
 
   get dashboards(): ReadonlyMap<string, Dashboard> {

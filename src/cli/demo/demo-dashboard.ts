@@ -8,7 +8,11 @@ import { MAX_LAG_MS } from './lagging-cluster.js'
 import type { Handler } from './web-server.js'
 
 /** Every engine opens a complete database. `ToolDatabase` only names the members that `tidemark verify` uses. */
-type CompleteDatabase = ToolDatabase & ShownDatabase & { canary(options: CanaryOptions): Canary }
+export type CompleteDatabase = ShownDatabase &
+  ToolDatabase & {
+    readonly timeline: string | undefined
+    canary(options: CanaryOptions): Canary
+  }
 
 /** Also starts the canary, whose results the dashboard shows. It runs until `db` is closed. */
 export function startDashboard(db: ToolDatabase): Dashboard {

@@ -1,6 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Backend } from './backend.js'
 import { dashboardHandler } from './demo-dashboard.js'
+import { explainRead } from './explain-read.js'
 import { MAX_LAG_MS } from './lagging-cluster.js'
 import { pageFile } from './page-file.js'
 import type { DemoState } from './pages.js'
@@ -41,6 +42,8 @@ export class DemoServer {
     const routes = new Map<string, Handler>([
       ['GET /', (req, res) => this.#showPage(req, res)],
       ['GET /app.js', (_, res) => send(res, 200, 'text/javascript', pageFile('replicas.js'))],
+      ['GET /log-line.js', (_, res) => send(res, 200, 'text/javascript', pageFile('log-line.js'))],
+      ['GET /log-line.css', (_, res) => send(res, 200, 'text/css', pageFile('log-line.css'))],
       ['POST /settings', (req, res) => this.#change(req, res)],
       ['POST /promote', (_, res) => this.#turns.betweenHandovers(() => this.#promote(res))],
       ['POST /photos', (req, res) => this.#turns.betweenHandovers(() => underCurrentPolicy(req, res))],
@@ -63,7 +66,8 @@ export class DemoServer {
     const policy = this.#turns.current
     const { primary, down, failover } = this.#backend.clusterOf(policy)
     const scores = this.scoreboard.scores()
-    return { policy, lagMs, preset, nodes, primary, down, failover: { ...failover.state, blocked }, scores }
+    const positions = this.#backend.positionsOf(policy)
+    return { policy, lagMs, preset, nodes, primary, down, positions, failover: { ...failover.state, blocked }, scores }
   }
 
   /** Once this resolves, the policy decides which server answers the application's reads. */
@@ -77,11 +81,13 @@ export class DemoServer {
   }
 
   #photoListener(policy: Policy<PolicyName>): Handler {
+    const primary = () => this.#backend.clusterOf(policy.name).primary
     return policy.listener((req, res, store) =>
       photoRoutes[routeOf(req)]!(req, res, store, {
         policy: policy.name,
         scoreboard: this.scoreboard,
-        primary: () => this.#backend.clusterOf(policy.name).primary,
+        primary,
+        explain: route => explainRead(policy.name, route, primary()),
       }),
     )
   }

@@ -5,7 +5,8 @@ import { dashboardLinks } from './demo-dashboard.js'
 import type { FailoverState } from './failover.js'
 import { type Html, html } from './html.js'
 import { photoPicture } from './photo-picture.js'
-import { ABOUT_PRESET, PRESET_NAMES } from './presets.js'
+import { ABOUT_PRESET, presetMenu, presetTitle } from './presets.js'
+import type { LogPosition, ServerPositions } from './replication-log.js'
 import type { PolicyName, Score } from './scoreboard.js'
 import { MAX_CAPTION_LENGTH } from './visitor.js'
 
@@ -35,6 +36,9 @@ export interface Shown {
   /** Whether the primary served the read. */
   readonly onPrimary: boolean
   readonly elapsedMs: number
+  /** Which server answered and why, in one sentence. */
+  readonly why: string | undefined
+  readonly token: LogPosition | undefined
 }
 
 const ABOUT: Readonly<Record<PolicyName, { readonly title: string; readonly text: string }>> = {
@@ -46,7 +50,7 @@ const ABOUT: Readonly<Record<PolicyName, { readonly title: string; readonly text
   tidemark: { title: 'Tidemark: sessions', text: '' },
   'commit wait': {
     title: 'Tidemark: commit wait',
-    text: 'A post waits up to about 100 ms for the replicas. With more lag, reads move to the primary. Runs on a second cluster.',
+    text: 'Posts wait up to about 100 ms for replicas. With more lag, the primary serves. Has its own cluster.',
   },
 }
 
@@ -61,10 +65,11 @@ export function demoPage({ policy, lagMs, preset, nodes, primary, down, failover
   return page(
     'Tidemark demo',
     html`
+<link rel="stylesheet" href="/log-line.css">
 <header class="top">
   <h1>Tidemark</h1>
   <p>One primary and <output id="replicas">${replicas(nodes.filter(node => node !== primary && !down.includes(node)).length)}</output>:
-  every write <strong>shows <output id="lag-text">${lagText(lagMs)}</output> late on a replica</strong>. Change the lag, and see what each mode costs.</p>
+  every write <strong>shows <output id="lag-text">${lagText(lagMs)}</output> late on a replica</strong>.</p>
   ${dashboardLinks({ sessions: 'sessions', 'commit-wait': 'commit wait' })}
 </header>
 <form id="controls" class="controls">
@@ -72,8 +77,9 @@ export function demoPage({ policy, lagMs, preset, nodes, primary, down, failover
     <output id="lag-value">${lagText(lagMs)}</output></label>
   <label><input type="checkbox" id="auto-post" checked> Auto-post</label>
   <label><input type="checkbox" id="take-turns" checked> Modes take turns</label>
-  <label>Sessions’ preset <select name="preset" autocomplete="off">${[...new Set([...PRESET_NAMES, preset])].map(
-    name => html`<option data-about="${ABOUT_PRESET[name]}"${name === preset ? html` selected` : ''}>${name}</option>`,
+  <label>Pattern <select name="preset" autocomplete="off">${presetMenu(preset).map(
+    name =>
+      html`<option value="${name}" data-about="${ABOUT_PRESET[name]}"${name === preset ? html` selected` : ''}>${presetTitle(name)}</option>`,
   )}</select></label>
   <button type="button" id="reset">Start over</button>
 </form>
@@ -84,15 +90,15 @@ export function demoPage({ policy, lagMs, preset, nodes, primary, down, failover
 <fieldset class="policies four" id="policies"><legend>Where reads go</legend>
   ${scores.map(({ name }) => policyCard(name, name === policy, nodes, preset))}
 </fieldset>
-<p class="legend">Reads by node: ${nodes.map((node, index) => html`<span data-legend="${node}"><i class="node-${index}"></i>${node}<small>${roleOf(node, { primary, down })}</small></span> `)}
-  <span data-legend="${SESSION_CACHE}"${preset === 'write-through-cache' ? '' : html` hidden`}><i class="node-cache"></i>memory</span></p>
 <div class="panels">
   <p class="turn">Where reads go now: <a id="turn" href="#policies">${ABOUT[policy].title}</a></p>
+  ${logPanel(nodes)}
   <section class="panel">
-    <h2>The author <small>posts, and looks at their own profile at once</small></h2>
+    <h2>The author <small>posts, and looks at her own profile at once</small></h2>
     <form id="post" class="post" method="post" action="/photos">
-      <input name="caption" aria-label="Caption" placeholder="What is in your photo?" maxlength="${MAX_CAPTION_LENGTH}" required autocomplete="off">
+      <input name="caption" aria-label="Caption" placeholder="Your caption" maxlength="${MAX_CAPTION_LENGTH}" required autocomplete="off">
       <button>Post</button>
+      <button type="button" id="reload" class="plain">Reload</button>
     </form>
     <div id="profile"></div>
   </section>
@@ -106,37 +112,54 @@ export function demoPage({ policy, lagMs, preset, nodes, primary, down, failover
   )
 }
 
+/** The page's script moves the marks. Their colours are also the legend of the cards' bars. */
+function logPanel(nodes: readonly string[]): Html {
+  const label = (name: string) => html`<span><b>${name}</b> <code></code> <small></small></span>`
+  return html`<section class="panel log">
+  <h2>The replication log <small>not to scale</small></h2>
+  <div class="marks">
+    <p class="mark absent" id="token">${label('The author’s token')}</p>
+    <div class="track"><div id="written"></div></div>
+    ${nodes.map((node, index) => html`<p class="mark absent node-${index}" data-mark="${node}">${label(node)}</p>`)}
+  </div>
+  <p id="why"></p>
+</section>`
+}
+
+/** One of the large numbers on a policy's card. The page's script sets its value and its colour. */
+export function largeCount(name: keyof Score, label: Html | string): Html {
+  return html`<span class="score" data-count="${name}" data-verdict="none"><b data-value="${name}">0</b> <span>${label}</span></span>`
+}
+
 function policyCard(name: PolicyName, checked: boolean, nodes: readonly string[], preset: PresetName): Html {
   const { title, text } = ABOUT[name]
   return html`<label class="policy" data-policy="${name}">
   <span class="name"><input type="radio" name="policy" value="${name}"${checked ? html` checked` : ''}> ${title}</span>
   <span class="about" data-value="about">${name === 'tidemark' ? ABOUT_PRESET[preset] : text}</span>
-  <span class="score" data-verdict="none"><b data-value="violations">0</b>
-    <span>of <span data-value="ownReads">0</span> reads missed the author’s own photo</span></span>
+  ${largeCount('violations', html`of <span data-value="ownReads">0</span> reads missed the author’s own photo`)}
+  <span class="incidents">${largeCount('failedRequests', 'failed')}${largeCount('lostWritesReported', 'reported as possibly lost')}</span>
   <span class="bar" aria-hidden="true">${nodes.map((node, index) => html`<i class="node-${index}" data-node="${node}"></i>`)}<i class="node-cache" data-node="${SESSION_CACHE}"></i></span>
   <span class="costs"><span><b data-value="share">–</b> of reads on the primary</span>
     <span><b data-value="writeP50">–</b> per write (median)</span></span>
   <span class="facts"><span data-value="reads">no reads yet</span><span data-value="p50"></span></span>
-  <span class="facts"><span><span data-value="failedRequests">0</span> failed</span>
-    <span><span data-value="lostWritesReported">0</span> lost writes reported</span></span>
 </label>`
 }
 
 const STORY_TO_COME = 'This kills the primary and promotes a replica. In every mode, requests wait for the new primary.'
 
-/** A node's role for the legend of the page's bars, such as `(down)`. Empty for a running replica. */
-function roleOf(node: string, { primary, down }: Pick<DemoState, 'primary' | 'down'>): string {
-  if (down.includes(node)) return ' (down)'
-  return node === primary ? ' (the primary)' : ''
-}
-
 /** The author's own profile. */
 export function profilePage(shown: Shown): Html {
   return page(
     'Your profile',
-    html`<main data-panel>${profileVerdict(shown)}${tiles(shown)}</main>
+    html`<main data-panel>${profileVerdict(shown)}${tiles(shown)}
+${explanation(shown)}</main>
 <form class="post" method="post" action="photos"><input name="caption" aria-label="Caption" maxlength="${MAX_CAPTION_LENGTH}" required><button>Post</button></form>`,
   )
+}
+
+/** The main page's script moves the sentence and the token to the replication log. */
+function explanation({ why, token }: Shown): Html {
+  return why === undefined ? html`` : html`<p data-token="${JSON.stringify(token ?? null)}">${why}</p>`
 }
 
 export function feedPage(shown: Shown): Html {
@@ -212,6 +235,7 @@ export interface DemoState {
   /** The name of the current primary. While there is none, the name of the last primary. */
   readonly primary: string
   readonly down: readonly string[]
+  readonly positions: ServerPositions
   readonly failover: FailoverState
   readonly scores: readonly Score<PolicyName>[]
 }

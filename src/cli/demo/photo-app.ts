@@ -6,7 +6,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Html } from './html.js'
 import { outageOf } from './outage.js'
 import { failurePage, feedPage, type LossTexts, type Photo, profilePage, type Shown } from './pages.js'
-import type { ServedRows, Store } from './policies.js'
+import type { ReadRoute, ServedRows, Store } from './policies.js'
 import { readForm, redirect, sendHtml, sendText, sendUnavailable } from './respond.js'
 import type { Scoreboard } from './scoreboard.js'
 import { authorOf, type LastPost, MAX_CAPTION_LENGTH, rememberPost, visitorOf } from './visitor.js'
@@ -34,6 +34,8 @@ export interface PhotoAppContext {
   readonly profile?: string
   /** What the page says if an author's newest photo is missing, and Tidemark has reported it. Default: lost in the failover. */
   readonly lossTexts?: LossTexts
+  /** Returns the profile's sentence about which server answered, and why. Default: it has none. */
+  readonly explain?: (route: ReadRoute) => string
 }
 
 export type Route = (req: IncomingMessage, res: ServerResponse, store: Store, context: PhotoAppContext) => Promise<void>
@@ -92,7 +94,7 @@ async function show(
   const startedAt = performance.now()
   const answer = await answered(read, 'This read failed', res, context)
   if (answer === undefined) return
-  const { rows, node, mayLack } = answer
+  const { rows, node, mayLack, token } = answer
   const elapsedMs = performance.now() - startedAt
   const missing = own !== undefined && isMissing(own, author, rows) ? own : undefined
   const lost = missing !== undefined && (mayLack || missing.reportedLost)
@@ -103,7 +105,7 @@ async function show(
   const hasPosted = own !== undefined
   const served = { node, onPrimary, elapsedMs }
   scoreboard.read(policy, { ...served, byAuthor: hasPosted, missed, lossReported: mayLack, isLocal: isLocal(node) })
-  sendHtml(res, page({ photos: rows, missing, lost, lossTexts, hasPosted, ...served }))
+  sendHtml(res, page({ photos: rows, missing, lost, lossTexts, hasPosted, token, why: context.explain?.(answer), ...served }))
 }
 
 /**

@@ -4,6 +4,8 @@
  * `commit-wait-policy.ts` have the others.
  */
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http'
+import type { Outcome } from '../../core/events/outcome.js'
+import type { LogPosition } from './replication-log.js'
 import type { PolicyName } from './scoreboard.js'
 
 /** The application's access to its photos, for one request. */
@@ -16,10 +18,16 @@ export interface Store {
   read<R extends object>(sql: string, values: readonly unknown[], cache?: string): Promise<ServedRows<R>>
 }
 
-export interface ServedRows<R> {
-  readonly rows: R[]
+/** Where a read ran. Only a read through Tidemark has an outcome and a token. */
+export interface ReadRoute {
   /** The node that served the read. */
   readonly node: string
+  readonly outcome?: Outcome
+  readonly token?: LogPosition | undefined
+}
+
+export interface ServedRows<R> extends ReadRoute {
+  readonly rows: R[]
   /** Whether Tidemark has reported that the rows may lack a write of the reader. */
   readonly mayLack: boolean
 }

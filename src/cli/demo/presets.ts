@@ -4,16 +4,37 @@ import { UsageError } from '../errors.js'
 
 export const DEFAULT_PRESET: PresetName = 'fastest'
 
+/** The pattern that each preset implements, by its name in the README. */
+const PATTERNS: Readonly<Record<PresetName, string>> = {
+  fastest: 'Consistency tokens',
+  'token-fence': 'Consistency tokens',
+  'two-level': 'Consistency tokens',
+  'leader-reads': 'Sticky reads',
+  quorum: 'Quorums',
+  'write-through-cache': 'Session cache',
+  'fence-on-write': 'Write policies',
+}
+
+/** The pattern with its preset, such as `Sticky reads (leader-reads)`. */
+export function presetTitle(preset: PresetName): string {
+  return `${PATTERNS[preset]} (${preset})`
+}
+
+/** The presets of the page's menu, in the README's order. A deprecated one appears only if it is the `current` one. */
+export function presetMenu(current: PresetName): PresetName[] {
+  return (Object.keys(PATTERNS) as PresetName[]).filter(name => name === current || name !== 'two-level')
+}
+
 export const ABOUT_PRESET: Readonly<Record<PresetName, string>> = {
   'leader-reads': 'After a post, its author reads from the primary until every replica has the post.',
   'token-fence': 'Reads wait up to a second for a replica that has the author’s posts; then the primary serves.',
   quorum:
     'A post succeeds when a majority of the servers has it, and reads query a majority. If replicas lag by a second, posts fail.',
   'write-through-cache':
-    'After a post, the author’s profile comes from the primary once, then from memory, until a replica has the post.',
+    'After a post, the author’s profile comes from the primary once, then from memory (green), until a replica has the post.',
   'fence-on-write':
     'A post returns when every server has it, or after a second. While a server is down, each post takes a second.',
-  fastest: 'Reads go to a replica that has the author’s posts, after a short wait if needed. Otherwise the primary serves.',
+  fastest: 'A post gives the author a token. A replica serves her once it has reached that position.',
   'two-level': 'Reads wait up to 50 ms for a replica that has the author’s posts; then the primary serves.',
 }
 

@@ -10,6 +10,7 @@ import { Backend } from './backend.js'
 import type { Demo, OnceOptions, Report, StartOptions } from './demo.js'
 import { DemoServer } from './demo-server.js'
 import { evaluate, runScenario } from './once.js'
+import { presetTitle } from './presets.js'
 import type { Score } from './scoreboard.js'
 
 export interface ReplicasDemoOptions extends StartOptions {
@@ -54,7 +55,7 @@ export class ReplicasDemo implements Demo {
     const { primary } = this.#backend.clusterOf('tidemark')
     return {
       json: { replicas: nodes.length - 1, lagMs, preset, policies: scores.map(report) },
-      table: paint => [`${this.about} Tidemark’s preset is ${preset}.`, '', ...scoreTable(scores, paint)],
+      table: paint => [`${this.about} Tidemark’s pattern: ${presetTitle(preset)}.`, '', ...scoreTable(scores, paint)],
       verdict: evaluate(scores, primary, preset),
     }
   }

@@ -9,6 +9,7 @@ import { readYourWrites, sessionOf } from '../../http/node.js'
 import type { ToolDatabase } from '../../verify/engines/tool-engine.js'
 import { startDashboard } from './demo-dashboard.js'
 import { type Policy, rowsIn, type StoreHandler } from './policies.js'
+import { tokenPosition } from './replication-log.js'
 import { visitorOf } from './visitor.js'
 
 export type OpenPreset = (preset: PresetName) => Promise<ToolDatabase>
@@ -31,6 +32,10 @@ export class TidemarkPolicy implements Policy {
 
   get preset(): PresetName {
     return this.#current.preset
+  }
+
+  get db(): ToolDatabase {
+    return this.#current.db
   }
 
   get dashboard(): Dashboard {
@@ -77,8 +82,9 @@ export function throughTidemark(db: ToolDatabase, cookieName = 'tidemark'): (han
         write: async (sql, values) => rowsIn(await session.query(sql, [...values])),
         read: async (sql, values, cache) => {
           const result = await session.query(sql, [...values], cache === undefined ? {} : { cache })
-          const { node, possiblyLost, fallback } = session.lastOutcome!
-          return { rows: rowsIn(result), node, mayLack: possiblyLost || fallback === 'other-region' }
+          const outcome = session.lastOutcome!
+          const mayLack = outcome.possiblyLost || outcome.fallback === 'other-region'
+          return { rows: rowsIn(result), node: outcome.node, mayLack, outcome, token: tokenPosition(db, session) }
         },
       })
     })
@@ -87,7 +93,7 @@ export function throughTidemark(db: ToolDatabase, cookieName = 'tidemark'): (han
 class OpenedPreset {
   readonly preset: PresetName
   readonly dashboard: Dashboard
-  readonly #db: ToolDatabase
+  readonly db: ToolDatabase
   readonly #handled: (handler: StoreHandler) => RequestListener
   #requests = 0
   #onIdle: (() => void) | undefined
@@ -95,7 +101,7 @@ class OpenedPreset {
   constructor(preset: PresetName, db: ToolDatabase) {
     this.preset = preset
     this.dashboard = startDashboard(db)
-    this.#db = db
+    this.db = db
     this.#handled = throughTidemark(db)
   }
 
@@ -116,6 +122,6 @@ class OpenedPreset {
     this.dashboard.close()
     // This wait ends, since each statement has a time-out.
     if (this.#requests > 0) await new Promise<void>(resolve => (this.#onIdle = resolve))
-    await this.#db.close()
+    await this.db.close()
   }
 }

@@ -1,6 +1,7 @@
 // The demo's main page shows two pages of the photo application side by side: the author's profile and a follower's feed.
 // The feed is fetched without cookies, so the follower counts as somebody who has posted nothing. The author's requests run
 // one after the other, like a person's clicks.
+import { drawLog } from './log-line.js'
 import { CAPTIONS, find, repeat, show, showCounts } from './shared.js'
 
 const POST_EVERY_MS = 1300
@@ -16,10 +17,17 @@ const lagStops = lag.dataset.stops.split(',').map(Number)
 const preset = find('[name=preset]')
 const promote = find('#failover button')
 let posted = 0
+/** The server's newest state, and the position in the token of the author's last read. */
+let lastState
+let token
 
 let author = Promise.resolve(true)
 function asAuthor(request) {
-  author = author.then(() => show(profile, request()))
+  author = author.then(async () => {
+    const isShown = await show(profile, request())
+    showLastRead()
+    return isShown
+  })
   return author
 }
 const post = caption => asAuthor(() => fetch('/photos', { method: 'POST', body: new URLSearchParams({ caption }) }))
@@ -29,9 +37,14 @@ const change = settings => fetch('/settings', { method: 'POST', body: new URLSea
 
 find('#post').addEventListener('submit', event => {
   event.preventDefault()
+  pause()
   const field = event.target.elements.caption
   post(field.value)
   field.value = ''
+})
+find('#reload').addEventListener('click', () => {
+  pause()
+  lookAgain()
 })
 find('#policies').addEventListener('change', event => {
   takeTurns.checked = false
@@ -52,6 +65,23 @@ find('#failover').addEventListener('submit', event => {
 })
 find('#controls').addEventListener('submit', event => event.preventDefault())
 
+/** Keeps the result of the visitor's own request on the screen. */
+function pause() {
+  autoPost.checked = false
+  takeTurns.checked = false
+}
+
+/** Moves the profile's explanation to the replication log. A failed request has none. */
+function showLastRead() {
+  const explanation = profile.querySelector('[data-token]')
+  find('#why').textContent = explanation?.textContent ?? 'Her last request failed.'
+  if (explanation === null) return
+
+  explanation.remove()
+  token = JSON.parse(explanation.dataset.token) ?? undefined
+  if (lastState !== undefined) drawLog(lastState, token)
+}
+
 function showLag(ms) {
   const text = ms < 1000 ? `${ms} ms` : `${(ms / 1000).toFixed(1)} s`
   for (const output of [find('#lag-text'), find('#lag-value')]) output.textContent = text
@@ -59,12 +89,14 @@ function showLag(ms) {
 }
 
 function showState(state) {
+  lastState = state
+  drawLog(state, token)
+
   if (!lag.matches(':active')) showLag(state.lagMs)
   if (document.activeElement !== lag) lag.value = lagStops.findLastIndex(stop => stop <= state.lagMs)
   if (document.activeElement !== preset) preset.value = state.preset
   const { about } = [...preset.options].find(option => option.value === state.preset).dataset
   find('[data-policy=tidemark] [data-value=about]').textContent = about
-  find('[data-legend=session-cache]').hidden = state.preset !== 'write-through-cache'
   find('#turn').textContent = find(`[data-policy="${state.policy}"] .name`).textContent.trim()
   showFailover(state)
   for (const score of state.scores) showScore(find(`[data-policy="${score.name}"]`), score, score.name === state.policy)
@@ -79,10 +111,6 @@ function showFailover({ nodes, primary, down, failover }) {
   const replicas = nodes.filter(node => node !== primary && !down.includes(node)).length
   set(find('#replicas'), (replicas === 0 ? 'no' : replicas) + (replicas < 2 ? ' replica' : ' replicas'))
   if (failover.story !== null) set(find('#story'), failover.story)
-  for (const node of nodes) {
-    const role = down.includes(node) ? ' (down)' : node === primary ? ' (the primary)' : ''
-    set(find(`[data-legend="${node}"] small`), role)
-  }
 }
 
 function showScore(card, score, current) {
@@ -103,7 +131,7 @@ repeat(POST_EVERY_MS - LOOK_AGAIN_AFTER_MS, async () => {
   posted++
   if (!(await post(`#${posted} ${CAPTIONS[posted % CAPTIONS.length]}`))) return false
   await new Promise(resolve => setTimeout(resolve, LOOK_AGAIN_AFTER_MS))
-  return lookAgain()
+  if (autoPost.checked) return lookAgain()
 })
 repeat(TURN_MS, async () => {
   if (!takeTurns.checked) return

@@ -46,8 +46,21 @@ export function showCounts(card, score) {
   }
   for (const name of ['violations', 'ownReads', 'failedRequests', 'lostWritesReported']) set(name, score[name])
   set('p50', score.p50Ms === null ? '' : `p50 ${score.p50Ms.toFixed(1)} ms`)
-  card.querySelector('.score').dataset.verdict = score.violations > 0 ? 'bad' : score.ownReads > 0 ? 'good' : 'none'
+
+  for (const [name, verdict] of Object.entries(verdictsOf(score))) {
+    card.querySelector(`[data-count="${name}"]`).dataset.verdict = verdict
+  }
   return set
+}
+
+/** The colour of each large number. "0 missed" is green only if no request has left the author without her photo. */
+function verdictsOf({ violations, ownReads, failedRequests, lostWritesReported }) {
+  const isFlawless = ownReads > 0 && failedRequests === 0 && lostWritesReported === 0
+  return {
+    violations: violations > 0 ? 'bad' : isFlawless ? 'good' : 'none',
+    lostWritesReported: lostWritesReported > 0 ? 'warn' : 'none',
+    failedRequests: failedRequests > 0 ? 'bad' : 'none',
+  }
 }
 
 /**

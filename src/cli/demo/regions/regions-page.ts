@@ -1,6 +1,6 @@
 import { dashboardLinks } from '../demo-dashboard.js'
 import { type Html, html } from '../html.js'
-import { page } from '../pages.js'
+import { largeCount, page } from '../pages.js'
 import type { Score } from '../scoreboard.js'
 import { MAX_CAPTION_LENGTH } from '../visitor.js'
 import { HOME, PLACES, REGIONS, REPLICA_LAG_MS, type Region, ROUND_TRIPS } from './places.js'
@@ -92,10 +92,12 @@ function policyCard(name: PolicyName): Html {
   const { title, text } = ABOUT[name]
   return html`<section class="panel policy" data-policy="${name}">
   <h2>${title} <small>${text}</small></h2>
-  <p class="score" data-verdict="none"><b data-value="violations">0</b>
-    <span>of <span data-value="ownReads">0</span> reads<br>missed her photo</span></p>
-  <p class="facts"><span data-value="p50"></span> <span data-value="share"></span>
-    <span>failed: <span data-value="failedRequests">0</span></span> <span>told “not here yet”: <span data-value="lostWritesReported">0</span></span></p>
+  <p class="facts"><span data-value="p50"></span> <span data-value="share"></span></p>
+  <p class="counts">
+    ${largeCount('violations', html`of <span data-value="ownReads">0</span> reads silently<br>missed her photo`)}
+    ${largeCount('lostWritesReported', html`answered<br>“not here yet”`)}
+    ${largeCount('failedRequests', 'failed')}
+  </p>
   <div data-profile></div>
 </section>`
 }
