@@ -7,12 +7,7 @@ const SEVERAL = rule('TypeORM each of several readers supplies a replica, its po
 
 export const READERS_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/orm/attach/attachment.ts', [
-    [
-      'reader-writes',
-      'if (this.isReader) return this.#engine.checkOut(db.replica.pool)',
-      'if (this.isReader) return this.#engine.checkOut(db.eventual.pool)',
-      REFUSAL,
-    ],
+    ['reader-writes', 'return this.#engine.checkOut(db.replica.pool)', 'return this.#engine.checkOut(db.eventual.pool)', REFUSAL],
   ]),
   ...mutantsOf('src/orm/attach/readers.ts', [
     ['reader-with-other-database', 'if (refusal !== undefined) throw refusal', '', REFUSAL],

@@ -14,10 +14,14 @@ const MIN_WAIT_MS = 5_000
 
 /** Compares the configurations. `undefined`: the reader fits. */
 export function refusalOfReader(engine: OrmEngine, reader: Member, writer: Member): ConfigurationError | undefined {
-  const [own, other] = [configuredIn(engine, reader.settings), configuredIn(engine, writer.settings)]
+  const other = configuredIn(engine, writer.settings)
 
-  const setting = Object.keys({ ...own, ...other }).find(name => own[name] !== other[name])
-  return setting === undefined ? undefined : refusal(reader, setting, own[setting], other[setting])
+  for (const server of [reader.settings.primary, ...reader.settings.replicas]) {
+    const own = configuredIn(engine, { ...reader.settings, primary: server })
+    const setting = Object.keys({ ...own, ...other }).find(name => own[name] !== other[name])
+    if (setting !== undefined) return refusal(reader, setting, own[setting], other[setting])
+  }
+  return undefined
 }
 
 function configuredIn(engine: OrmEngine, { primary, session }: OrmSettings): Record<string, string | undefined> {

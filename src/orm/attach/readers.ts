@@ -40,7 +40,7 @@ export class Readers {
     const current = (member: Member): Member => (member === changed ? { name: member.name, settings, isOpen: true } : member)
     const writer = current(this.#writer)
 
-    const isKept = (reader: Member) => (reader.isOpen && !reader.pending) || !refusalOfReader(this.#engine, reader, writer)
+    const isKept = (reader: Member) => (reader.isOpen && !reader.pending) || !this.#refusalOf(reader, writer)
     return this.#join(writer, this.#readers.map(current).filter(isKept))
   }
 
@@ -58,18 +58,19 @@ export class Readers {
   ownerOfNode(node: AttachedNode): Member {
     if (sideOfNode(node) === 'primary') return this.#writer
 
-    const named = this.#readers.find(({ settings }) => this.#addressOf(settings.primary) === node.spec.address)
+    const isOfNode = ({ primary }: OrmSettings) => this.#addressOf(primary) === node.spec.address
+    const named = this.#readers.find(({ settings }) => readServersOf(settings).some(isOfNode))
     return named ?? this.#readers[0]!
   }
 
   #join(writer: Member, readers: readonly Member[]): OrmSettings {
-    for (const member of [writer, ...readers]) refuseReplication(member)
+    refuseReplication(writer)
     for (const reader of readers) {
-      const refusal = refusalOfReader(this.#engine, reader, writer)
+      const refusal = this.#refusalOf(reader, writer)
       if (refusal !== undefined) throw refusal
     }
 
-    const all = [writer, ...readers].map(({ settings }) => settings)
+    const all = [writer.settings, ...readers.flatMap(({ settings }) => readServersOf(settings))]
     const isFirstOfServer = (one: OrmSettings, index: number) => all.findIndex(other => this.#isSameServer(one, other)) === index
     const ofReplicas = all.filter(isFirstOfServer).slice(1)
 
@@ -83,6 +84,16 @@ export class Readers {
     }
   }
 
+  #refusalOf(reader: Member, writer: Member): ConfigurationError | undefined {
+    const hasOtherPrimary = reader.settings.replicas.length > 0 && !this.#isSameServer(reader.settings, writer.settings)
+    if (!hasOtherPrimary) return refusalOfReader(this.#engine, reader, writer)
+
+    const [own, other] = [reader, writer].map(({ settings }) => this.#addressOf(settings.primary))
+    return new ConfigurationError(
+      `attach(): ${reader.name} has the option replication, but its primary (${own}) is not the writer's server (${other}). Connect both to the primary in the same way, or leave this instance out of readers`,
+    )
+  }
+
   /** A `stream` function, as of a cloud's connector, leads to its own server whatever the address. */
   #isSameServer({ primary: one }: OrmSettings, { primary: other }: OrmSettings): boolean {
     return one.stream === other.stream && this.#addressOf(one) === this.#addressOf(other)
@@ -93,12 +104,18 @@ export class Readers {
   }
 }
 
-/** Call it for each instance of a call with `readers`. */
+/** Call it for the writer of a call with `readers`. */
 export function refuseReplication({ name, settings }: Member): void {
   if (settings.replicas.length === 0) return
   throw new ConfigurationError(
-    `attach(): readers is for instances with one server each, but ${name} has the option replication. Attach that instance alone, with keepRouting: true`,
+    `attach(): with readers, the first argument must have no replicas, but ${name} has the option replication. List that instance in readers, and pass one for the primary alone as the writer. If it is your only instance, use keepRouting: true instead of readers`,
   )
+}
+
+/** A reader with `replication` counts as one reader for each of its replicas. */
+function readServersOf(settings: OrmSettings): OrmSettings[] {
+  if (settings.replicas.length === 0) return [settings]
+  return settings.replicas.map(replica => ({ ...settings, primary: replica, replicas: [] }))
 }
 
 /** The driver's option `onConnect` is a hook too, so it must follow the server's role. */
