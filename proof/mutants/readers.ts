@@ -21,7 +21,7 @@ export const READERS_MUTANTS: readonly SourceMutant[] = [
     [
       'first-instance-closes-database',
       'if (!this.#isOpenBeside(member)) await this.db.close()',
-      'await this.db.close()',
+      'if (member) await this.db.close()',
       rule('Knex when the writer closes first, the other goes on, and closes the database'),
     ],
     [
