@@ -1,7 +1,7 @@
 /** The settings of a MySQL connection that a reader must share with its writer: see `reader-refusals.ts`. */
 import { OF_RESULTS } from '../../engines/mysql/config.js'
 import type { Lease } from '../../engines/mysql/connections/lease.js'
-import { OFFSETS } from '../../engines/mysql/server/session-settings.js'
+import { OFFSETS, querySettings } from '../../engines/mysql/server/session-settings.js'
 import type { ConnectionSettings, DriverOptions } from './orm-engine.js'
 
 const SETTINGS = `SELECT DATABASE() AS db, CURRENT_ROLE() AS role, @@session.time_zone AS zone,
@@ -17,13 +17,28 @@ export function settingsIn(options: DriverOptions): Record<string, string | unde
   return Object.fromEntries(entries)
 }
 
-export async function settingsOn({ wire }: Lease): Promise<ConnectionSettings> {
-  const { db, role, zone, default_zone, offsets } = (await wire.query(SETTINGS))[0]!
+export async function settingsOn(lease: Lease): Promise<ConnectionSettings> {
+  const { db, role, zone, default_zone, offsets } = (await lease.wire.query(SETTINGS))[0]!
 
   return {
     database: { shown: db ?? '', key: db ?? '' },
     role: { shown: role ?? '', key: role ?? '' },
     // Tidemark may have given a replica the primary's zone as an offset.
     'time zone': { shown: zone!, key: offsets!, isDefault: zone === default_zone },
+    ...(await otherSettingsOn(lease)),
   }
+}
+
+/** The engine gives a replica's connections the primary's values of these, so only a hook can make them differ. */
+async function otherSettingsOn({ wire, checked }: Lease): Promise<ConnectionSettings> {
+  if (checked.settings === undefined) return {}
+
+  const { values } = await querySettings(sql => wire.query(sql), checked.row)
+  const { time_zone: _, ...others } = values
+  const entries = Object.entries(others).map(([name, value]) => {
+    const shown = value ?? ''
+    // The engine does not copy SERIALIZABLE to a replica.
+    return [name, { shown, key: shown === 'SERIALIZABLE' ? 'REPEATABLE-READ' : shown, mayDiffer: true }]
+  })
+  return Object.fromEntries(entries)
 }

@@ -36,6 +36,7 @@ export async function openAttachments(
   const { db } = lifecycle
   const open = openings.filter(({ startsClosed }) => !startsClosed)
   if (open.length > 0) await start(engine, lifecycle, open)
+  lifecycle.compareParsers()
 
   db.partsForAdapter().expectReopening()
   if (open.length === 0) await db.close()

@@ -2,7 +2,7 @@
 import type { Lease } from '../../engines/postgres/connections/lease.js'
 import { sendAndWait } from '../../engines/postgres/driver/driver.js'
 import { OWN_TYPES } from '../../engines/postgres/server/own-types.js'
-import { isSameValue } from '../../engines/postgres/server/settings-sample.js'
+import { isSameValue, type RunRowQuery, sampleSettings } from '../../engines/postgres/server/settings-sample.js'
 import { parseSearchPath } from '../../engines/postgres/statement/index.js'
 import type { ConnectionSettings, DriverOptions } from './orm-engine.js'
 
@@ -40,8 +40,8 @@ export function settingsIn({ options, types }: DriverOptions): Record<string, st
 export async function settingsOn({ connection, pooler }: Lease): Promise<ConnectionSettings> {
   if (pooler !== undefined) return {}
 
-  const { rows } = await sendAndWait(connection, { text: SETTINGS, types: OWN_TYPES })
-  const { role, zone, is_default_zone, path, is_default_path } = rows[0] as Row
+  const query: RunRowQuery = async text => (await sendAndWait(connection, { text, types: OWN_TYPES })).rows[0]
+  const { role, zone, is_default_zone, path, is_default_path } = (await query(SETTINGS)) as Row
 
   // `$user` usually names no schema. If it does, the engine's own comparison finds the difference.
   const schemas = parseSearchPath(path).filter(schema => schema !== '$user')
@@ -49,5 +49,15 @@ export async function settingsOn({ connection, pooler }: Lease): Promise<Connect
     role: { shown: role, key: role },
     'time zone': { shown: zone, key: isSameValue('timezone', zone, 'UTC') ? 'UTC' : zone, isDefault: is_default_zone },
     'search path': { shown: path, key: schemas.join(), isDefault: is_default_path },
+    ...(await otherSettingsOn(query)),
   }
+}
+
+async function otherSettingsOn(query: RunRowQuery): Promise<ConnectionSettings> {
+  const { listed, chosen } = await sampleSettings(query, [])
+  const others = [...listed].filter(([name]) => name !== 'timezone')
+
+  return Object.fromEntries(
+    others.map(([name, shown]) => [name, { shown, key: shown, isDefault: !chosen.has(name), mayDiffer: true }]),
+  )
 }

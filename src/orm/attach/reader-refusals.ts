@@ -1,16 +1,19 @@
 /**
- * Refuses a reader whose reads would change when they move to the primary, where they get a connection of the writer.
+ * Refuses a reader whose reads would change when they move to the primary, where they get a connection of the writer. A
+ * difference that affects only some reads, such as a limit or a timeout, may be intended, and is logged instead.
  *
  * The configurations are always compared. What a hook sets shows only on a connection, so those are compared too, but only
  * where the servers answer: a replica that is down must not keep the application from starting.
  */
-import { systemClock } from '../../core/support/clock.js'
+import { isDeepStrictEqual } from 'node:util'
 import { ConfigurationError } from '../../core/support/errors.js'
-import { settleWithin } from '../../core/support/settle-within.js'
 import type { Member } from './member.js'
-import type { AttachedNode, ConnectionSettings, OrmEngine, OrmSettings } from './orm-engine.js'
+import { onNode } from './on-node.js'
+import type { AttachedNode, OrmEngine, OrmSettings } from './orm-engine.js'
 
 const MIN_WAIT_MS = 5_000
+/** The options of `pg` and `mysql2` that hold the application's functions for converting values. */
+const PARSERS = ['types', 'typeCast']
 
 /** Compares the configurations. `undefined`: the reader fits. */
 export function refusalOfReader(engine: OrmEngine, reader: Member, writer: Member): ConfigurationError | undefined {
@@ -29,6 +32,20 @@ function configuredIn(engine: OrmEngine, { primary, session }: OrmSettings): Rec
   return { user, database, ...engine.settingsIn(primary), ...session }
 }
 
+/** Returns lines for the log. Two functions may well do the same, which cannot be checked, so they are no reason to refuse. */
+export function compareParsers({ name, settings: own }: Member, { settings: other }: Member): string[] {
+  if (own.hasOrmParsers && other.hasOrmParsers) return []
+
+  const servers = [own.primary, ...own.replicas]
+  const differs = (option: string) =>
+    servers.some(server => server[option] && !isDeepStrictEqual(server[option], other.primary[option]))
+
+  return PARSERS.filter(differs).map(
+    option =>
+      `${name} and the writer have different functions in the option ${option}. A read that moves to the primary uses the writer's, so its values may differ. Define ${option} once, and pass it to both`,
+  )
+}
+
 interface Comparison {
   readonly engine: OrmEngine
   readonly nodes: readonly AttachedNode[]
@@ -38,38 +55,42 @@ interface Comparison {
 
 /**
  * Rejects with {@link ConfigurationError} if a replica's connections differ from the primary's in what a hook has set.
+ * Resolves to a line for the log about each difference that is tolerated.
  * A difference between the servers' own defaults is left to the engine, because it may appear at any time.
  */
-export async function compareConnections({ engine, nodes, waitMs = 0, ownerOf }: Comparison): Promise<void> {
+export async function compareConnections({ engine, nodes, waitMs = 0, ownerOf }: Comparison): Promise<string[]> {
   const primary = nodes.find(({ node }) => node.role === 'primary' && node.usable)
   const replicas = nodes.filter(({ node }) => node.role === 'replica')
-  if (primary === undefined || replicas.length === 0) return
+  if (primary === undefined || replicas.length === 0) return []
 
-  const ask = (node: AttachedNode) => querySettings(engine, node, Math.max(waitMs, MIN_WAIT_MS))
+  const ask = (node: AttachedNode) => onNode(node, Math.max(waitMs, MIN_WAIT_MS), engine.settingsOn)
   const [ofPrimary, ...ofReplicas] = await Promise.all([primary, ...replicas].map(ask))
 
-  for (const [index, settings] of ofReplicas.entries()) {
+  const lines = new Set<string>()
+  for (const [index, settings = {}] of ofReplicas.entries()) {
+    const reader = ownerOf(replicas[index]!)
+
     for (const [name, own] of Object.entries(settings)) {
-      const other = ofPrimary![name]
+      const other = ofPrimary?.[name]
       if (other === undefined || own.key === other.key || (own.isDefault && other.isDefault)) continue
-      throw refusal(ownerOf(replicas[index]!), name, own.shown, other.shown)
+      if (!own.mayDiffer) throw refusal(reader, name, own.shown, other.shown)
+      lines.add(warning(reader, name, own.shown, other.shown))
     }
   }
+  return [...lines]
 }
 
-/** Resolves to no settings if the server does not tell them in time. */
-async function querySettings(engine: OrmEngine, node: AttachedNode, waitMs: number): Promise<ConnectionSettings> {
-  const lease = await node.acquired(undefined, AbortSignal.timeout(waitMs)).catch(() => undefined)
-  if (lease === undefined) return {}
-
-  const answer = await settleWithin(systemClock, waitMs, () => engine.settingsOn(lease))
-  lease.release('cause' in answer)
-  return 'cause' in answer ? {} : answer.value
-}
-
-function refusal({ name }: Member, setting: string, own: string | undefined, other: string | undefined): ConfigurationError {
-  const quoted = (value: string | undefined) => (value ? `"${value}"` : 'none')
+function refusal(reader: Member, setting: string, own: string | undefined, other: string | undefined): ConfigurationError {
   return new ConfigurationError(
-    `attach(): ${name} has another ${setting} than the writer: ${quoted(own)}, and the writer has ${quoted(other)}. A read that moves to the primary could not keep it. Give both the same ${setting}, or leave this instance out of readers`,
+    `attach(): ${difference(reader, setting, own, other)}. A read that moves to the primary could not keep it. Give both the same ${setting}, or leave this instance out of readers`,
   )
+}
+
+function warning(reader: Member, setting: string, own: string, other: string): string {
+  return `${difference(reader, setting, own, other)}. A read that moves to the primary gets the writer's. If your reads depend on it, give both the same ${setting}`
+}
+
+function difference({ name }: Member, setting: string, own: string | undefined, other: string | undefined): string {
+  const quoted = (value: string | undefined) => (value ? `"${value}"` : 'none')
+  return `${name} has another ${setting} than the writer: ${quoted(own)}, and the writer has ${quoted(other)}`
 }

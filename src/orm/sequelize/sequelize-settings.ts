@@ -24,6 +24,7 @@ export async function sequelizeSettings(sequelize: Sequelize, pool: ServerPool, 
     primary: await driverOptionsOf(sequelize, write, engine),
     replicas: await Promise.all(read.map(config => driverOptionsOf(sequelize, config, engine))),
     session: manager.config.keepDefaultTimezone ? {} : { 'time zone': sequelize.options.timezone },
+    hasOrmParsers: sequelize.options.dialect === 'postgres' || ![write, ...read].some(hasTypeCast),
     limits: {
       max: pool.maxSize,
       min: pool.minSize,
@@ -37,6 +38,10 @@ export async function sequelizeSettings(sequelize: Sequelize, pool: ServerPool, 
       return [...beforeConnect, manager.connect, ...afterConnect]
     },
   }
+}
+
+function hasTypeCast({ dialectOptions }: ServerConfig): boolean {
+  return (dialectOptions as DriverOptions | undefined)?.typeCast !== undefined
 }
 
 function driverOptionsOf(sequelize: Sequelize, own: ServerConfig, engine: OrmEngine): Promise<DriverOptions> {
