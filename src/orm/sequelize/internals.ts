@@ -34,8 +34,17 @@ export interface ConnectionManager {
   pool: Pool & { readonly write?: Pool }
   initPools(): void
   connect(config: ServerConfig): Promise<unknown>
-  /** PostgreSQL only: loads the ids of enums, ranges and the types of extensions. */
-  _refreshDynamicOIDs?(connection: Connection): Promise<void>
+}
+
+export interface PostgresManager extends ConnectionManager {
+  /** The parser for each type id. A refresh removes none, so one from a lagging replica does no harm. */
+  readonly oidParserMap: Map<number, unknown>
+  /** Loads the ids of enums, ranges and the types of extensions. */
+  _refreshDynamicOIDs(connection?: Connection): Promise<void>
+}
+
+export function isForPostgres(manager: ConnectionManager): manager is PostgresManager {
+  return '_refreshDynamicOIDs' in manager
 }
 
 export interface Query {

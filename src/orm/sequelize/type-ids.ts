@@ -1,0 +1,72 @@
+/**
+ * Keeps Sequelize's ids of PostgreSQL's enums, ranges and extension types current. It returns a value of an unknown type as text.
+ *
+ * Sequelize loads the ids at its first query, and after it has created an enum. `attach()` loads them too, but an application may
+ * run its migrations after that.
+ */
+import type { Lease } from '../../core/execution/engine.js'
+import type { Attachment } from '../attach/attachment.js'
+import { onNode } from '../attach/on-node.js'
+import type { AttachedNode, Connection } from '../attach/orm-engine.js'
+import { wrapMethod } from '../attach/wrap-method.js'
+import { type PostgresManager, primaryPoolOf } from './internals.js'
+
+const MAX_WAIT_MS = 5_000
+const MAX_ATTEMPTS = 3
+const NOT_LOADED =
+  'Sequelize could not reload its type ids, so it may return a type that was created after attach() as text. Run migrations before attach()'
+
+/** A connection has the parsers of the instance that has supplied its server, whichever instance reads. So all need each id. */
+export function shareTypeIds(managers: readonly PostgresManager[]): void {
+  for (const manager of managers) {
+    wrapMethod(manager, '_refreshDynamicOIDs', async refresh => {
+      const known = new Set(manager.oidParserMap.keys())
+      await refresh()
+
+      const added = [...manager.oidParserMap].filter(([id]) => !known.has(id))
+      for (const { oidParserMap } of managers) {
+        for (const [id, parser] of added) if (!oidParserMap.has(id)) oidParserMap.set(id, parser)
+      }
+    })
+  }
+}
+
+/** Makes the instance's first queries wait for the ids. If that fails, they go ahead, and the next query retries. */
+export function loadTypeIdsAtFirstQuery(manager: PostgresManager, attachment: Attachment): void {
+  const waitMs = Math.min(primaryPoolOf(manager).acquireTimeoutMillis, MAX_WAIT_MS)
+  const refresh = (lease: Lease) => addNewTypes(manager, Reflect.get(lease, 'connection')).then(() => true)
+  let attempts = 0
+  let loading: Promise<void> | undefined
+
+  async function load(): Promise<void> {
+    const node = serverForTypes(attachment.nodes)
+    if (node === undefined) return
+
+    attempts++
+    const isLoaded = await onNode(node, waitMs, refresh)
+    if (!isLoaded && attempts < MAX_ATTEMPTS) return
+
+    attachment.beforeCheckout = undefined
+    if (!isLoaded) attachment.log.warn(NOT_LOADED)
+  }
+
+  attachment.beforeCheckout = () => {
+    loading ??= load().finally(() => {
+      loading = undefined
+    })
+    return loading
+  }
+}
+
+/** A refresh alone would replace the parsers that the application has set since `attach()`. */
+async function addNewTypes(manager: PostgresManager, connection: Connection): Promise<void> {
+  const earlier = [...manager.oidParserMap]
+  await manager._refreshDynamicOIDs(connection)
+  for (const [id, parser] of earlier) manager.oidParserMap.set(id, parser)
+}
+
+/** Prefers the primary, because a replica may lack the migration. Skips a full pool, whose clients may be waiting for this query. */
+function serverForTypes(nodes: readonly AttachedNode[]): AttachedNode | undefined {
+  const available = nodes.filter(({ node }) => node.usable && (node.freeConnections?.() ?? 0) > 0)
+  return available.find(({ node }) => node.role === 'primary') ?? available[0]
+}
