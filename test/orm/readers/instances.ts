@@ -23,6 +23,8 @@ export interface InstanceConfig {
   readonly engine: Engine
   /** Read again when the instance reconnects. */
   readonly login: { host: string; port: number; user: string; password: string; database: string }
+  /** For Sequelize and TypeORM: the replicas of the option `replication`, whose primary is `login`. */
+  readonly replicas?: readonly InstanceConfig['login'][]
   readonly max?: number
   /** The ORM's hook for new connections. */
   onConnection?(connection: Connection): Promise<unknown>
@@ -85,9 +87,12 @@ const knexFrom =
     }
   }
 
-const withSequelize: OpenInstance = async ({ engine, login, max, onConnection, ofOrm, ofDriver }) => {
+const credentialsOf = (login: InstanceConfig['login']) => ({ ...login, username: login.user })
+
+const withSequelize: OpenInstance = async ({ engine, login, replicas, max, onConnection, ofOrm, ofDriver }) => {
   const common = { dialect: engine, logging: false, pool: max ? { max } : {}, dialectOptions: { ...ofDriver } }
-  const orm = new Sequelize({ ...login, username: login.user, ...common, ...ofOrm })
+  const replicated = replicas && { replication: { write: {}, read: replicas.map(credentialsOf) } }
+  const orm = new Sequelize({ ...credentialsOf(login), ...common, ...replicated, ...ofOrm })
   if (onConnection) orm.afterConnect(async connection => void (await onConnection(connection as Connection)))
   const Note = orm.define('note', { id: { type: DataTypes.INTEGER, primaryKey: true } }, { timestamps: false })
   const query = (sql: string, more = {}) =>
@@ -112,16 +117,24 @@ const withSequelize: OpenInstance = async ({ engine, login, max, onConnection, o
   }
 }
 
-const withTypeorm: OpenInstance = async ({ engine, login, max, onConnection, ofOrm, ofDriver }) => {
+const withTypeorm: OpenInstance = async ({ engine, login, replicas, max, onConnection, ofOrm, ofDriver }) => {
   const Note = new EntitySchema<{ id: number }>({ name: 'notes', columns: { id: { type: 'int', primary: true } } })
-  const extra = { ...login, ...ofDriver, ...(engine === 'postgres' && onConnection && { onConnect: onConnection }) }
+  const replicated = replicas && { replication: { master: credentialsOf(login), slaves: replicas.map(credentialsOf) } }
+  const extra = {
+    ...(!replicas && login),
+    ...ofDriver,
+    ...(engine === 'postgres' && onConnection && { onConnect: onConnection }),
+  }
   const own = { type: engine, database: login.database, entities: [Note], extra, ...(max && { poolSize: max }) }
-  const orm = await new DataSource({ ...own, ...ofOrm }).initialize()
+  const orm = await new DataSource({ ...own, ...replicated, ...ofOrm }).initialize()
 
   if (engine === 'mysql' && onConnection) {
     // TypeORM has opened the first connection already.
-    const pool = Reflect.get(orm.driver, 'pool').on('connection', onConnection)
-    ;(await pool.promise().getConnection()).destroy()
+    const holders = Object.values<object>(Reflect.get(orm.driver, 'poolCluster')?._nodes ?? [orm.driver])
+    for (const holder of holders) {
+      const pool = Reflect.get(holder, 'pool').on('connection', onConnection)
+      ;(await pool.promise().getConnection()).destroy()
+    }
   }
 
   return {

@@ -1,4 +1,9 @@
 /** The option `readers`, while both replicas are paused. `test/rules/two-pools` has the routing of its two pools. */
+import { execFile } from 'node:child_process'
+import { join } from 'node:path'
+import { promisify } from 'node:util'
+import pg from 'pg'
+import { DataTypes, type Sequelize } from 'sequelize'
 import { beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { AttachOptions } from '../../../src/orm/attach/options.js'
 import { describeRule, newId, REPLICA } from '../../rules/table/index.js'
@@ -64,6 +69,13 @@ describeRule('readers', { replicas: 2, except, schema }, servers => {
   function recorder() {
     const nodes = new Set<string | undefined>()
     return { nodes, onConnection: async ({ config, port }: Connection) => nodes.add(servers.nodeAt(config?.port ?? port)) }
+  }
+
+  /** Resolves to the lines that `attach()` logs about the reader. */
+  async function warningsOf(writer: Instance, reader: Instance): Promise<string[]> {
+    const lines: string[] = []
+    await writer.attach(options([reader], { logger: { warn: (line: string) => lines.push(line) } }))
+    return lines.filter(line => line.includes('readers[0]'))
   }
 
   /** Only a reader that Tidemark has taken over gets its refusal of a write. */
@@ -268,6 +280,31 @@ describeRule('readers', { replicas: 2, except, schema }, servers => {
       await expect(reader.save(newId())).rejects.toThrow('db.replica.pool refuses this statement')
     })
 
+    test('each setting that a moved read would lose is logged', async () => {
+      const [setting, other] =
+        engine === 'mysql' ? ['group_concat_max_len', 'max_sort_length'] : ['lock_timeout', 'statement_timeout']
+      const onConnection = sending(`SET ${setting} = 54321${engine === 'mysql' ? ',' : '; SET'} ${other} = 54321`)
+      const lineAbout = (each: string) => expect.stringMatching(`another ${each} than the writer: "54321".*the same ${each}$`)
+
+      const lines = await warningsOf(await create('primary'), await create(REPLICA, { onConnection }))
+      expect(lines).toEqual([setting, other].map(lineAbout))
+      expect(await warningsOf(await create('primary', { onConnection }), await create(REPLICA, { onConnection }))).toEqual([])
+    })
+
+    test('different functions for converting values are logged', async () => {
+      const newParsers = () =>
+        engine === 'mysql'
+          ? { typeCast: (_field: unknown, next: () => unknown) => next() }
+          : { types: { getTypeParser: (id: number) => pg.types.getTypeParser(id) } }
+      const ofDriver = newParsers()
+      // Sequelize does not pass `types` on to the driver.
+      const logged = name === 'Sequelize' && engine === 'postgres' ? [] : Object.keys(ofDriver)
+
+      const lines = await warningsOf(await create('primary', { ofDriver }), await create(REPLICA, { ofDriver: newParsers() }))
+      expect(lines).toEqual(logged.map(option => expect.stringContaining(`different functions in the option ${option}`)))
+      expect(await warningsOf(await create('primary', { ofDriver }), await create(REPLICA, { ofDriver }))).toEqual([])
+    })
+
     test('bad input is refused, and all keep their pools', async () => {
       const [writer, reader] = [await create('primary'), await create(REPLICA)]
       const ofOtherOrm = await opener(name === 'Knex' ? ORMS.Sequelize : ORMS.Knex)(REPLICA)
@@ -291,6 +328,43 @@ describeRule('readers', { replicas: 2, except, schema }, servers => {
       await expect(second.attach(options([reader]))).rejects.toThrow('attach() was already called for readers[0]')
       await expect(reader.attach(options([]))).rejects.toThrow('attach() was already called for this instance')
     })
+  })
+
+  describe.each(['Sequelize', 'TypeORM'] as const)('with replication in %s', name => {
+    const create = opener(ORMS[name])
+
+    test('a reader keeps its two pools, and its hooks set up only its own replicas', async () => {
+      const hooks = [recorder(), recorder()]
+      const writer = await create('primary')
+      const reader = await create('primary', { replicas: [loginAt(REPLICA)], ...hooks[0] })
+      const plain = await create(SECOND, hooks[1])
+      for (const { nodes } of hooks) nodes.clear()
+      const db = await writer.attach(options([plain, reader]))
+
+      for (const saving of [writer, reader]) {
+        const id = newId()
+        expect(await inSession(db, () => saving.save(id).then(() => reader.has(id)))).toBe(true)
+        await expect.poll(() => inSession(db, () => reader.has(id))).toBe(false)
+      }
+      expect(hooks.map(({ nodes }) => [...nodes])).toEqual([[REPLICA], [SECOND]])
+    })
+
+    test('a reader is refused with another primary, or with another database on a replica', async () => {
+      const writer = await create('primary')
+      const elsewhere = await create(SECOND, { replicas: [loginAt(REPLICA)] })
+      const mixed = await create('primary', { replicas: [loginAt(REPLICA), { ...loginAt(SECOND), database: 'other' }] })
+
+      await expect(writer.attach(options([elsewhere]))).rejects.toThrow("is not the writer's server")
+      await expect(writer.attach(options([mixed]))).rejects.toThrow('readers[0] has another database')
+    })
+  })
+
+  test('a script exits without closing the instances that it has not used', async () => {
+    const given = { engine, urls: ['primary', REPLICA].map(servers.url), options: { secret: SECRET, pollTimeoutMs: PATIENCE_MS } }
+    const args = [join(import.meta.dirname, 'seed-script.mjs'), JSON.stringify(given)]
+
+    const { stdout } = await promisify(execFile)(process.execPath, args, { timeout: 3 * PATIENCE_MS })
+    expect(stdout).toBe('done\n')
   })
 
   describe('with one ORM', () => {
@@ -358,6 +432,37 @@ describeRule('readers', { replicas: 2, except, schema }, servers => {
       expect(await inSession(db, () => writer.save(newId()).then(() => nodeOf(reader)))).toBe('primary')
     })
 
+    if (engine === 'postgres') {
+      test('Sequelize parses arrays of enums that are created after attach(), on every server', async () => {
+        const { cluster } = servers
+        const [writer, reader, alone] = [await sequelize('primary'), await sequelize(REPLICA), await sequelize('primary')]
+        await writer.attach(options([reader]))
+        await alone.attach(options([], { readers: undefined }))
+        await cluster.resume(REPLICA)
+        onTestFinished(() => cluster.pause(REPLICA))
+
+        const select = (type: string) => `SELECT '{admin}'::${type}[] AS roles, port FROM ${servers.here}`
+        async function expectArray(type: string, node: string, query: Instance['query']) {
+          await cluster.caughtUp(REPLICA)
+          const answer = async () => (await query(select(type))).map(({ roles, port }) => [roles, servers.nodeAt(port)])
+          await expect.poll(answer).toEqual([[['admin'], node]])
+        }
+
+        // Sequelize does not know of this migration, but loads the types at its first query.
+        await cluster.query('primary', "CREATE TYPE early AS ENUM ('admin')")
+        await cluster.caughtUp(REPLICA)
+        expect(await reader.query(select('early'))).toMatchObject([{ roles: ['admin'] }])
+        await expectArray('early', REPLICA, reader.query)
+        await expectArray('early', 'primary', sql => reader.query(`${sql} /* tidemark: primary */`))
+        await expectArray('early', 'primary', alone.query)
+
+        await (writer.orm as Sequelize)
+          .getQueryInterface()
+          .createTable('late', { roles: DataTypes.ARRAY(DataTypes.ENUM('admin')) })
+        await expectArray('enum_late_roles', REPLICA, reader.query)
+      })
+    }
+
     // This ends the cluster's primary, so it comes last.
     test("a reader that is down does not stop the start, and a promoted one gets the writer's hooks", async () => {
       const { cluster } = servers
@@ -371,9 +476,22 @@ describeRule('readers', { replicas: 2, except, schema }, servers => {
       await writer.attach(options([reader, await knex(SECOND)]))
       await expectOn(REPLICA, reader)
 
+      // On PostgreSQL, the reader's URL can make it read-only too.
+      const ofDriver = { options: '-c default_transaction_read_only=on' }
+      const otherWriters: Instance[] = []
+      for (const create of Object.values(ORMS).map(opener)) {
+        const otherWriter = await create('primary')
+        const otherReader = await create(REPLICA, engine === 'postgres' ? { ofDriver } : { onConnection: sending(readOnly) })
+        await otherWriter.attach(options([otherReader]))
+        await expectOn(REPLICA, otherReader)
+        otherWriters.push(otherWriter)
+      }
+
       await cluster.kill('primary')
       await cluster.promote(REPLICA)
-      await expect.poll(() => writer.save(newId()).then(() => 'saved', String)).toBe('saved')
+      for (const each of [writer, ...otherWriters]) {
+        await expect.poll(() => each.save(newId()).then(() => 'saved', String)).toBe('saved')
+      }
       expect([...hook.nodes]).toEqual(['primary', REPLICA])
     })
   })
