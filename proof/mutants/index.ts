@@ -5,6 +5,7 @@ import { KEPT_FOR_READS_MUTANTS } from './kept-for-reads.js'
 import { KEY_CLIENT_MUTANTS } from './key-clients.js'
 import type { SourceMutant } from './mutant.js'
 import { NEXT_PAGE_MUTANTS } from './next-page.js'
+import { ORM_HOOK_MUTANTS } from './orm-hooks.js'
 import { PLANNER_MUTANTS } from './planner.js'
 import { PROXY_MUTANTS } from './proxy.js'
 import { READERS_MUTANTS } from './readers.js'
@@ -23,6 +24,7 @@ export const MUTANTS: readonly SourceMutant[] = [
   ...KEPT_FOR_READS_MUTANTS,
   ...KEY_CLIENT_MUTANTS,
   ...NEXT_PAGE_MUTANTS,
+  ...ORM_HOOK_MUTANTS,
   ...PLANNER_MUTANTS,
   ...PROXY_MUTANTS,
   ...READERS_MUTANTS,

@@ -26,11 +26,14 @@ const servers = useServers('postgres', () => [
 
 type Method = (this: unknown, ...args: unknown[]) => unknown
 
-function patch(owner: object, name: string, wrap: (original: Method) => Method): void {
+function patch(owner: object, name: string, wrap: (original: Method) => Method): () => void {
   const original = Reflect.get(owner, name)
   const wasOwn = Object.hasOwn(owner, name)
   Reflect.set(owner, name, wrap(original))
-  onTestFinished(() => void (wasOwn ? Reflect.set(owner, name, original) : Reflect.deleteProperty(owner, name)))
+
+  const restore = () => void (wasOwn ? Reflect.set(owner, name, original) : Reflect.deleteProperty(owner, name))
+  onTestFinished(restore)
+  return restore
 }
 
 async function checkoutsIn(work: () => PromiseLike<unknown>): Promise<number> {
@@ -105,21 +108,44 @@ describe.each(['knex2', 'knex'])('%s', name => {
     }
   })
 
-  test.for([
-    'client.releaseConnection',
-    'client.query',
-    'client._query',
-    'pool.acquire',
-    'runner.ensureConnection',
-    'db.connect',
-  ])('a patch of %s gets a client', async path => {
+  test('the very next read after a patch gets a client, until the patch is removed', async () => {
     const { orm, db } = await attached()
-    const runner = require(`${name}/lib/execution/runner`).prototype
-    const owners = { client: orm.client, pool: orm.client.pool, runner, db: db.pool }
-    const [owner, method] = path.split('.') as [keyof typeof owners, string]
-    patch(owners[owner], method, original => new Proxy(original, {}))
+    const checkoutsOfRead = () => checkoutsIn(() => inSession(db, () => orm('here')))
+    const patchable: [owner: object, methods: string[]][] = [
+      [orm.client, ['acquireConnection', 'releaseConnection', 'runner', 'query', '_query']],
+      [knex.Client.prototype, ['releaseConnection', 'runner', 'query']],
+      [require(`${name}/lib/execution/runner`).prototype, ['run', 'ensureConnection', 'query']],
+      [orm.client.pool, ['acquire', 'release']],
+      [db.pool as object, ['connect']],
+    ]
 
-    expect(await checkoutsIn(() => inSession(db, () => orm('here')))).toBe(1)
+    for (const [owner, methods] of patchable) {
+      for (const method of methods) {
+        await expect.poll(checkoutsOfRead).toBe(0)
+        const restore = patch(owner, method, original => new Proxy(original, {}))
+
+        expect([await checkoutsOfRead(), await checkoutsOfRead()], method).toEqual([1, 1])
+        restore()
+      }
+    }
+  })
+
+  test('the very next read notices a new hook, and logs one that cannot run', async () => {
+    const orm = create()
+    const lines: string[] = []
+    const db = await attach(orm, servers.options({ logger: { warn: line => lines.push(line) } }))
+    await expectOnReplica(db, () => orm('here'))
+
+    patch(orm.client, 'validateConnection', original => new Proxy(original, {}))
+    orm.client.pool.on('destroySuccess', () => {})
+    orm.client.pool.on('createSuccess', (_: number, client: pg.Client) => client.query(servers.sql.setZone))
+    const { rows } = await inSession(db, () => orm.raw(servers.sql.noon))
+
+    expect(rows).toMatchObject([{ noon: '20' }])
+    expect(lines.filter(line => line.includes('does not run'))).toEqual([
+      expect.stringContaining('validateConnection'),
+      expect.stringContaining('destroySuccess'),
+    ])
   })
 
   test('a read counts as a used connection, and destroy() waits for it', async () => {

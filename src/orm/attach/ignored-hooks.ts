@@ -8,7 +8,15 @@ export interface IgnoredHook {
   /** The subject of the log's sentence. */
   readonly name: string
   readonly advice: string
+  /** For a patch. While the method is the original, nothing needs to be called. */
+  readonly method?: WatchedMethod
   isUsed(): boolean
+}
+
+interface WatchedMethod {
+  readonly owner: Record<string, unknown>
+  readonly name: string
+  original: unknown
 }
 
 export const PATCH_LATER = 'Patch the pool that the ORM has after attach()'
@@ -16,11 +24,14 @@ export const CLOSED_BY_TIDEMARK = 'Tidemark checks and closes connections itself
 
 /** Checks now, and returns a function that checks again. */
 export function watchHooks(hooks: readonly IgnoredHook[], attachment: { readonly log: OperatorLog }): () => void {
-  const unused = new Set(hooks)
+  let unused = hooks
   const check = () => {
     for (const hook of unused) {
-      if (!hook.isUsed()) continue
-      unused.delete(hook)
+      const { method } = hook
+      const isUnchanged = method !== undefined && method.owner[method.name] === method.original
+      if (isUnchanged || !hook.isUsed()) continue
+
+      unused = unused.toSpliced(unused.indexOf(hook), 1)
       attachment.log.once(
         { kind: 'ignored-hook', subject: hook.name },
         `${hook.name} does not run after attach(). ${hook.advice}`,
@@ -36,13 +47,13 @@ export function watchHooks(hooks: readonly IgnoredHook[], attachment: { readonly
 export function patchesOf(path: string, owner: object, isOriginal: (method: unknown) => boolean) {
   return (methods: readonly string[], advice: string): IgnoredHook[] =>
     methods.map(name => {
-      let original: unknown
+      const method: WatchedMethod = { owner: owner as WatchedMethod['owner'], name, original: undefined }
       const isUsed = () => {
-        const method = Reflect.get(owner, name)
-        if (method !== original && isOriginal(method)) original = method
-        return method !== original
+        const current = method.owner[name]
+        if (isOriginal(current)) method.original = current
+        return current !== method.original
       }
-      return { name: `a patch of ${path}.${name}`, advice, isUsed }
+      return { name: `a patch of ${path}.${name}`, advice, method, isUsed }
     })
 }
 

@@ -73,6 +73,7 @@ export class Readers {
     const all = [writer.settings, ...readers.flatMap(({ settings }) => readServersOf(settings))]
     const isFirstOfServer = (one: OrmSettings, index: number) => all.findIndex(other => this.#isSameServer(one, other)) === index
     const ofReplicas = all.filter(isFirstOfServer).slice(1)
+    const members = [this.#writer, ...this.#readers]
 
     return {
       primary: withoutHook(writer.settings.primary),
@@ -80,7 +81,7 @@ export class Readers {
       readers: ofReplicas,
       limits: writer.settings.limits,
       setUp: connection => setUpWith(this.ownerOf(connection).settings, connection),
-      setUpHooks: () => [this.#writer, ...this.#readers].flatMap(({ settings }) => hooksOf(settings)),
+      setUpHooks: () => hooksOf(members),
     }
   }
 
@@ -128,6 +129,14 @@ async function setUpWith({ setUp, primary }: OrmSettings, connection: Connection
   await (primary.onConnect as Hook | undefined)?.(connection)
 }
 
-function hooksOf({ setUp, setUpHooks, primary }: OrmSettings): unknown[] {
-  return [...(setUpHooks?.() ?? [setUp]), primary.onConnect].filter(hook => hook !== undefined)
+/** Runs at each checkout, so it builds only one list. */
+function hooksOf(members: readonly Member[]): unknown[] {
+  const hooks: unknown[] = []
+  for (const { settings } of members) {
+    const { setUp, setUpHooks, primary } = settings
+    if (setUpHooks !== undefined) hooks.push(...setUpHooks())
+    else if (setUp !== undefined) hooks.push(setUp)
+    if (primary.onConnect !== undefined) hooks.push(primary.onConnect)
+  }
+  return hooks
 }

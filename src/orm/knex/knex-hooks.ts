@@ -7,8 +7,8 @@ import type { KnexClient, TarnPool } from './internals.js'
 const MISSING_EVENTS = ['createFail', 'destroyRequest', 'destroySuccess', 'destroyFail', 'startReaping', 'stopReaping']
 const USE_AFTER_CREATE = 'Set up connections in pool.afterCreate'
 
-/** The hooks that only Knex's own pool calls. Call it before the pool is redirected. */
-export function ignoredHooksOf(client: KnexClient, pool: TarnPool): IgnoredHook[] {
+/** The patches that only Knex's own pool calls. Call it before the pool is redirected. */
+export function ignoredPatchesOf(client: KnexClient, pool: TarnPool): IgnoredHook[] {
   // An application's subclass of a dialect inherits its `driverName`.
   const classes = [
     ...ownersOf(client, 'driverName'),
@@ -22,11 +22,6 @@ export function ignoredHooksOf(client: KnexClient, pool: TarnPool): IgnoredHook[
 
   // Lucid replaces the method only to connect with `getRuntimeConnectionSettings`.
   const connecting = client.getRuntimeConnectionSettings ? [] : ['acquireRawConnection', '_acquireOnlyConnection']
-  const listeners = MISSING_EVENTS.map(event => ({
-    name: `a listener of ${event} on Knex's pool`,
-    advice: "If it only counts, use Tidemark's metrics",
-    isUsed: () => pool.emitter.listenerCount(event) > 0,
-  }))
 
   return [
     ...ofEarlierPool(['acquire', 'release'], PATCH_LATER),
@@ -35,6 +30,14 @@ export function ignoredHooksOf(client: KnexClient, pool: TarnPool): IgnoredHook[
     ...ofPool(['creator'], USE_AFTER_CREATE),
     ...ofClient(['validateConnection', 'destroyRawConnection'], CLOSED_BY_TIDEMARK),
     ...ofPool(['validate', 'destroyer'], CLOSED_BY_TIDEMARK),
-    ...listeners,
   ]
+}
+
+/** The listeners that only Knex's own pool calls. */
+export function ignoredListenersOf(pool: TarnPool): IgnoredHook[] {
+  return MISSING_EVENTS.map(event => ({
+    name: `a listener of ${event} on Knex's pool`,
+    advice: "If it only counts, use Tidemark's metrics",
+    isUsed: () => pool.emitter.listenerCount(event) > 0,
+  }))
 }

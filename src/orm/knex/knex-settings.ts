@@ -39,7 +39,10 @@ export async function knexSettings(
       lifetimeMs: hasLifetime ? maxConnectionLifetimeMillis : undefined,
     },
     setUp,
-    setUpHooks: () => configuredHooks.concat(setUpListenersOf(client.pool)),
+    setUpHooks() {
+      const { pool } = client
+      return pool?.emitter.listenerCount('createSuccess') ? configuredHooks.concat(setUpListenersOf(pool)) : configuredHooks
+    },
   }
 }
 

@@ -3,6 +3,7 @@
  * and only Knex's own code will see the connection. Libraries for tenants and row-level security patch the methods below, before
  * or after `attach()`, and may use any member of the driver's client.
  */
+import { haveSameItems } from '../../core/support/same-items.js'
 import { isDefinedIn, ownersOf } from '../attach/original-methods.js'
 import type { KnexClient, KnexRunner } from './internals.js'
 
@@ -23,11 +24,40 @@ export function singleReadTest(extended: KnexClient): (runner: KnexRunner) => bo
   const dialect: KnexClient = Object.getPrototypeOf(extended)
   const own = { runner: extended.runner, query: extended.query, releaseConnection: extended.releaseConnection }
 
-  return runner =>
-    isSingleRead(runner) &&
+  const hasNoPatch = (runner: KnexRunner) =>
     CLIENT_METHODS.every(name => isUnpatched(runner.client, name)) &&
     EXTENDED_METHODS.every(name => runner.client[name] === own[name] && isUnpatched(dialect, name)) &&
     RUNNER_METHODS.every(name => isUnpatched(runner, name))
+
+  // Nothing announces a patch, so each statement compares its methods with the last ones that had none.
+  let originals: readonly unknown[] = []
+  return runner => {
+    if (!isSingleRead(runner)) return false
+
+    const methods = methodsOf(runner, dialect)
+    if (haveSameItems(methods, originals)) return true
+    if (!hasNoPatch(runner)) return false
+
+    originals = methods
+    return true
+  }
+}
+
+/** The methods of the three lists above. Reading them by a variable name would be much slower. */
+function methodsOf({ client, run, ensureConnection, query }: KnexRunner, dialect: KnexClient): unknown[] {
+  return [
+    client.acquireConnection,
+    client._query,
+    client.runner,
+    client.query,
+    client.releaseConnection,
+    dialect.runner,
+    dialect.query,
+    dialect.releaseConnection,
+    run,
+    ensureConnection,
+    query,
+  ]
 }
 
 function isSingleRead({ client, builder }: KnexRunner): boolean {

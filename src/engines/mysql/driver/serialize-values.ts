@@ -7,6 +7,7 @@
  * A wrapper of the connection's `query` may send statements of its own, or change the SQL or the values. The driver formats those too.
  */
 import type { Connection } from 'mysql2'
+import { haveSameItems } from '../../../core/support/same-items.js'
 import { copyValues, isObject } from '../../sql/pool/copy-values.js'
 import type { Driver } from './driver.js'
 
@@ -39,7 +40,7 @@ export function formatNow(formatter: Connection, statement: Statement): WithText
     const { format, _resolveNamedPlaceholders: resolve } = sender
     // Taken now, because the application's changes since its call must not count, whereas a wrapper's must.
     const forms = [partsOf(statement)]
-    const isOwn = (other: Statement) => forms.some(form => areSame(form, partsOf(other)))
+    const isOwn = (other: Statement) => forms.some(form => haveSameItems(form, partsOf(other)))
 
     // The driver turns named values into a list before it formats them.
     sender._resolveNamedPlaceholders = other => {
@@ -49,7 +50,7 @@ export function formatNow(formatter: Connection, statement: Statement): WithText
     }
     // A busy connection formats for both SQL modes, so the rules are compared on each call.
     sender.format = (sql, values, ...others) => {
-      const hasText = isOwn({ sql, values }) && areSame(rulesOf(connection, format), rules)
+      const hasText = isOwn({ sql, values }) && haveSameItems(rulesOf(connection, format), rules)
       return hasText ? text() : format.call(connection, sql, values, ...others)
     }
 
@@ -78,10 +79,6 @@ function partsOf({ sql, values }: Statement): unknown[] {
 
   add(values, 0)
   return parts
-}
-
-function areSame(own: readonly unknown[], others: readonly unknown[]): boolean {
-  return own.length === others.length && own.every((item, at) => Object.is(item, others[at]))
 }
 
 function rulesOf(connection: Connection, format: Format): unknown[] {
