@@ -1,6 +1,6 @@
 /**
  * Logs each hook that cannot run once Tidemark opens and closes the connections. The application may add one at any time, and
- * ORMs do not announce that, so the adapters check at each checkout.
+ * ORMs do not announce that, so the adapters check at each checkout. `test/orm/hooks` has the table of all hooks.
  */
 import type { OperatorLog } from '../../core/events/operator-log.js'
 

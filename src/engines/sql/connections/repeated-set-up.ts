@@ -10,9 +10,12 @@
  * that it had before that work, and nothing of the work itself. A setting that a listener sends through the pool is therefore lost,
  * which is logged once. The statement decides that and not the reset, because a read is reset too while the catalog is pending.
  *
- * **Its limits.** Whenever a replay could differ from a call, the listeners are called, and a loop is logged. That is so if a
+ * **Its limits.** Whenever a replay could differ from a call, the listeners are called, and a loop is logged once. That is so if a
  * statement may write, has a value that can change, or was sent after the call seemed to be over. A recording also expires, because
  * a job that a listener has scheduled inherits its async context for good, and must not keep restoring an outdated value.
+ *
+ * A listener can also loop if its connections cannot be reset, as with a custom `Client` class or MySQL's `init_connect`. They are
+ * closed instead, and each new one calls the listener. That loop never reaches this file, so it is not logged here.
  */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import type { OperatorLog } from '../../../core/events/operator-log.js'

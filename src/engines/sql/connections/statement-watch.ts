@@ -6,8 +6,9 @@
  * repeat the setup after each reset. So the connection is handed out only when all statements have ended, and a turn of the event
  * loop has brought no further one. A listener that waits for something else in between must return a promise.
  *
- * **Failures.** A listener's handler was written for the errors of a server. It never excuses one of ours, such as a lost write
- * or a timeout of a lazy connection, because the statement has not run and a plain pool would have failed the checkout.
+ * **Failures.** The connection is not handed out after an error that no listener has handled. A listener's handler was written for
+ * the errors of a server. It never excuses one of ours, such as a lost write or a timeout of a lazy connection, because the
+ * statement has not run and a plain pool would have failed the checkout.
  */
 import { EventEmitter } from 'node:events'
 import { isConnectError } from '../../../core/execution/connect-errors.js'
