@@ -1,4 +1,4 @@
-// Each route shows one strategy. docs/advanced/strategies.md explains them.
+// Each route shows one strategy. docs/advanced/strategies.md and degraded-pages.md explain them.
 import { and, desc, eq } from 'drizzle-orm'
 import { drizzle } from 'drizzle-orm/node-postgres'
 import { type ErrorRequestHandler, Router } from 'express'

@@ -32,7 +32,7 @@ function subpathSections(subpath, first) {
   return [
     `## \`${importPathOf(subpath)}\``,
     ...callables,
-    ...listSection('Errors', own.filter(isError), errorLine, '[Errors](../errors.md) explains what to do about each.'),
+    ...listSection('Errors', own.filter(isError), errorLine, '[Errors](errors.md) explains what to do about each.'),
     ...listSection('Constants', own.filter(isConstant), constantLine),
     ...types.flatMap(each => typeSection(each, exported)),
   ]

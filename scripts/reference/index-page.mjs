@@ -11,7 +11,6 @@ export function indexPage() {
     introduction(),
     table(['import from', 'functions and classes', 'page'], Object.entries(PAGES).flatMap(rowsOf)),
     otherPages.map(([file, title]) => `- [${title}](${file})`).join('\n'),
-    '[Errors](../errors.md) lists every error code, and the [glossary](../guarantees.md#glossary) explains *position*, *fence*, *rung* and *ladder*.',
     'Times are in milliseconds. The [guides](../README.md) explain when to use each feature.',
   ])
 }

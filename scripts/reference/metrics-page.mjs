@@ -34,7 +34,7 @@ export async function metricsPage() {
     '## Metrics',
     'These are the Prometheus names. Every metric also has the label `db`.',
     table(['metric', 'meaning', 'labels'], metrics),
-    'Beyond the first fifty, names of rungs and policies are counted as `other`. The proxy adds [metrics of its own](../proxy.md#monitoring).',
+    'Beyond the first fifty, names of rungs and policies are counted as `other`. The proxy adds [metrics of its own](running-the-proxy.md#monitoring).',
     '## Events',
     `Events are published on \`node:diagnostics_channel\`. ${linkTo(events, 'Events')} lists the fields of each.`,
     table(['channel', 'when'], eventRows),

@@ -26,9 +26,18 @@ export const PAGES = {
 
 /** The pages in docs/reference that are not generated, with their titles. */
 export const HANDWRITTEN = {
+  'errors.md': 'Errors and warnings',
+  'glossary.md': 'Glossary',
   'routing.md': 'Routing rules',
   'limits.md': 'Rare limits',
+  'sessions.md': 'Sessions in detail',
+  'pool.md': 'The pool in detail',
   'two-pools.md': 'Two pools in detail',
+  'token-stores.md': 'Token stores in detail',
+  'regions.md': 'Writable regions in detail',
+  'running-the-proxy.md': 'Running the proxy',
+  'procedures.md': 'Maintenance procedures',
+  'libraries.md': 'Notes on ORMs',
   'environments.md': 'Providers, poolers and tools',
   'formats.md': 'Formats',
   'cli.md': 'The `tidemark` command',

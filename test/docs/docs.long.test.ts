@@ -51,11 +51,11 @@ test.each(programs.filter(block => !isForMysql(block)).map(titled))('%s runs and
   await run(block, cluster)
 })
 
-test("the program of guarantees.md runs on the README's cluster, whose variables it uses", async () => {
+test("the program of sessions.md runs on the README's cluster, whose variables it uses", async () => {
   const [, photos] = /'(create table photos .*)'/.exec(readFileSync(join(PROJECT, 'examples/cluster.mjs'), 'utf8'))!
   await cluster.query('primary', `drop schema public cascade; create schema public; ${photos}`)
   await cluster.caughtUp()
-  await run(programs.find(({ document }) => document === 'docs/guarantees.md')!, cluster)
+  await run(programs.find(({ document }) => document === 'docs/reference/sessions.md')!, cluster)
 })
 
 test("the README's application shows the author a photo that the replica lacks", async () => {

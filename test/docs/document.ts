@@ -80,7 +80,7 @@ function kindOf(mark: string, where: string): BlockKind {
 }
 
 /** As GitHub does it. */
-function anchorOf(heading: string): string {
+export function anchorOf(heading: string): string {
   return heading
     .toLowerCase()
     .replaceAll(/[^\p{L}\p{N}\s_-]/gu, '')

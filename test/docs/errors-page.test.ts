@@ -1,4 +1,4 @@
-/** docs/errors.md has a row for each code that the source can raise, and for no other. No server is needed. */
+/** docs/reference/errors.md has a row for each code that the source can raise, and for no other. No server is needed. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
@@ -12,7 +12,7 @@ const textOf = (folder: string) =>
 const found = (text: string, pattern: RegExp) => [...new Set([...text.matchAll(pattern)].map(([, part]) => part!))].sort()
 
 const source = textOf('src')
-const firstCells = found(readFileSync(join(PROJECT, 'docs', 'errors.md'), 'utf8'), /^\| (`[^|]+)\|/gm).join('\n')
+const firstCells = found(readFileSync(join(PROJECT, 'docs/reference/errors.md'), 'utf8'), /^\| (`[^|]+)\|/gm).join('\n')
 
 test("the page has the codes of the library's errors", () => {
   const raised = found(source, /(?:super\(|Error\(|code:|code =)\s*'(TIDEMARK_\w+)'/g)

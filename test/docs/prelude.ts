@@ -46,10 +46,17 @@ declare global {
   const token: string | undefined
   const userId: string
   function userOfHandshake(request: IncomingMessage): string | undefined
-  /** The names of the first program in two-pools.md, and a JWT library's check. */
+  /** The names of the program in recipes/users.md, and a JWT library's check. */
   const writePool: import('pg').Pool
   function userOfKey(authorization?: string): Promise<string | undefined>
   function verifyJwt(authorization?: string): Promise<{ sub: string }>
+  /** The names of the program in two-pools.md. */
+  const writer: import('knex').Knex
+  const reader: import('knex').Knex
+  /** The application's queries and cache in questions.md. */
+  function save(): Promise<void>
+  function load(): Promise<object[]>
+  const cache: import('tidemark').FencedCache
   /** Outlines of packages that the project's root does not install. */
   const PrismaClient: new (options: { adapter: object }) => { $extends(extension: { name: string }): object }
   const PrismaPg: new (pool: import('pg').Pool) => object

@@ -1,4 +1,4 @@
-/** Runs the code in the table of patterns of docs/advanced/strategies.md inside the README's own program. */
+/** Applies each pattern's diff in docs/advanced/strategies.md to the README's program, and runs the result. */
 import { spawn } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -12,8 +12,6 @@ import { PROJECT } from './compiled-blocks.js'
 const README = readFileSync(join(PROJECT, 'README.md'), 'utf8')
 const STRATEGIES = readFileSync(join(PROJECT, 'docs/advanced/strategies.md'), 'utf8')
 const PROGRAM = /```js no-run\n(.*?)```/s.exec(README)![1]!
-const WRITE = /db\.pool\.query\("INSERT.*\)/.exec(PROGRAM)![0]
-const READ = "(await db.pool.query('SELECT * FROM photos')).rows"
 const PHOTO = { author: 'ada', caption: 'low tide' }
 
 /** Longer than the default timeout of a write policy. */
@@ -34,23 +32,24 @@ beforeEach(async () => {
   await cluster.caughtUp()
 })
 
-/** The pieces of code in the last cell of a pattern's row. */
-function codeOf(pattern: string): string[] {
-  const row = STRATEGIES.split('\n').find(line => line.startsWith(`| [${pattern}](`))!
-  const cell = row.split('|').at(-2)!
-  return [...cell.matchAll(/`(.*?)`/g)].map(([, code]) => code!)
-}
+/** The README's program, with the diff under the pattern's heading. */
+function programWith(pattern: string): string {
+  const section = STRATEGIES.split('\n## ').find(each => each.startsWith(pattern))!
+  const diff = /```diff\n(.*?)```/s.exec(section)![1]!
 
-const withOption = (option: string) => ({ 'await tidemark({': `await tidemark({ ${option},` })
-
-/** Starts the program with these replacements, and opens its first page in a client with a cookie jar. */
-async function start(changes: Record<string, string>, replicas = ['replica-1']) {
   let program = PROGRAM
-  for (const [before, after] of Object.entries(changes)) {
+  for (const hunk of diff.split('@@\n')) {
+    const before = hunk.replaceAll(/^\+.*\n|^./gm, '')
+    const after = hunk.replaceAll(/^-.*\n|^./gm, '')
     expect(program).toContain(before)
     program = program.replace(before, after)
   }
+  return program
+}
 
+/** Starts the pattern's program, and opens its first page in a client with a cookie jar. */
+async function start(pattern: string, replicas = ['replica-1']) {
+  const program = programWith(pattern)
   const env = {
     PORT: String(await freePort()),
     PRIMARY_URL: cluster.url('primary'),
@@ -74,7 +73,7 @@ async function start(changes: Record<string, string>, replicas = ['replica-1']) 
 }
 
 test('Sticky reads: the author sees a photo that the replica lacks', async () => {
-  const { post, photos } = await start(withOption(codeOf('Sticky reads')[0]!))
+  const { post, photos } = await start('Sticky reads')
   await cluster.pause('replica-1')
 
   expect(await post()).toBe(303)
@@ -82,7 +81,7 @@ test('Sticky reads: the author sees a photo that the replica lacks', async () =>
 })
 
 test('Quorums: everybody sees a write on three servers, and a write fails without a majority', async () => {
-  const { post, url } = await start(withOption(codeOf('Quorums')[0]!), [...cluster.replicas])
+  const { post, url } = await start('Quorums', [...cluster.replicas])
   await cluster.pause('replica-1')
 
   // As the manual says, a write also fails while a busy machine delays the majority for over a second.
@@ -93,14 +92,17 @@ test('Quorums: everybody sees a write on three servers, and a write fails withou
   expect(await post()).toBe(500)
 })
 
+test("Quorums: everybody sees a write on the README's two servers, at the lag that the page names", async () => {
+  const { post, url } = await start('Quorums')
+  await cluster.lag('replica-1', Number(/cluster\.mjs (\d+)/.exec(STRATEGIES)![1]))
+
+  await expect.poll(post).toBe(303)
+  expect(await (await fetch(url)).json()).toContainEqual(PHOTO)
+})
+
 test('Session cache: the next page comes from memory', async () => {
-  const [middleware, put, cached] = codeOf('Session cache')
-  const { post, send } = await start({
-    'readYourWrites(db)': middleware!,
-    [WRITE]: `${WRITE}\nconst photos = await load()\n${put}`,
-    [READ]: cached!,
-    'app.listen(': `const load = async () => ${READ}\napp.listen(`,
-  })
+  expect(/^\$ curl.*/m.exec(README)![0], "the README's first request keeps its cookies too").toContain('-c jar')
+  const { post, send } = await start('Session cache')
   await cluster.pause('replica-1')
 
   expect(await post()).toBe(303)
@@ -109,11 +111,7 @@ test('Session cache: the next page comes from memory', async () => {
 })
 
 test('Write policies: the lagging replica has the photo when the POST returns', async () => {
-  const [imports, held] = codeOf('Write policies')
-  const { post } = await start({
-    'import express': `${imports}\nimport express`,
-    [`await ${WRITE}`]: `const save = () => ${WRITE}\n${held}`,
-  })
+  const { post } = await start('Write policies')
   await cluster.lag('replica-1', LAG_MS)
 
   expect(await post()).toBe(303)

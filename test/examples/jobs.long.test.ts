@@ -1,4 +1,4 @@
-/** The recipes of docs/production.md, with pg-boss on connections of its own. Each job runs while the replica lacks its row. */
+/** The recipes of docs/recipes/jobs.md, with pg-boss on connections of its own. Each job runs while the replica lacks its row. */
 import { once } from 'node:events'
 import type { AddressInfo } from 'node:net'
 import express from 'express'

@@ -1,6 +1,6 @@
 /**
  * The files of `deploy` on real Patroni, under load: HAProxy stands before two proxies that run the unit's command, and the
- * library runs beside them. The tests follow "The proxy" in docs/operation/deployments.md, and build on each other.
+ * library runs beside them. The tests follow "Deployments" in docs/reference/running-the-proxy.md, and build on each other.
  */
 import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'

@@ -143,7 +143,7 @@ const OPTIONS: Kinds<FencedCacheOptions> = {
 const READ_OPTIONS: Kinds<CacheReadOptions> = { scope: SCOPE }
 
 /**
- * A cache for all users that never hides a session's own write. See docs/advanced/strategies.md#shared-cache.
+ * A cache for all users that never hides a session's own write. See docs/recipes/caches.md#shared-cache.
  *
  * ```ts
  * import { fencedCache, memoryCacheStore } from 'tidemark'

@@ -26,7 +26,7 @@ const OVER = { isOver: true, chosen: [undefined, 'in-request'] }
 const POST = { mayWrite: true, chosen: undefined }
 const OWN = "the session's"
 
-/** "What a request sees" in docs/recipes/http.md, with its exceptions. The first row that fits counts. */
+/** "What a request sees" in docs/reference/sessions.md, with its exceptions. The first row that fits counts. */
 const TABLE = [
   // facts, guarantee, reason, primary, falls back, may leave the region
   [{ guarantee: ['latest', 'commit-wait'] }, OWN, undefined, 'by-ladder', false, false],
@@ -81,7 +81,7 @@ test("a session without a request has only the application's guarantee", () => {
 })
 
 test("the manual's table has the same reasons in the same order", () => {
-  const manual = readFileSync(new URL('../../../docs/recipes/http.md', import.meta.url), 'utf8')
+  const manual = readFileSync(new URL('../../../docs/reference/sessions.md', import.meta.url), 'utf8')
   const section = manual.split('\n## ').find(each => each.startsWith('What a request sees'))
   const reasons = [...section.matchAll(/\| `([a-z-]+)` \|$/gm)].map(([, reason]) => reason)
   expect(new Set(reasons).size).toBe(5)

@@ -16,7 +16,7 @@ export interface NodeOptions<R> extends ExchangeOptions {
    * Returns the ID of the request's authenticated user, as a string or an integer, and not the user object. Put the
    * middleware after authentication. Default: no user, so the session has only the tokens that the client sent.
    *
-   * If the login itself is stored in the database, see docs/production.md#are-logins-or-permissions-in-the-database.
+   * If the login itself is stored in the database, see docs/recipes/users.md#look-up-logins-on-the-primary.
    */
   readonly user?: UserOf<R> | undefined
 }

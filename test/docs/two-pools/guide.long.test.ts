@@ -1,4 +1,4 @@
-/** The fragments of docs/two-pools.md. `setups.long.test.ts` runs its programs, and `test/examples/stacks` Prisma and the sockets. */
+/** The fragments of the manual. `setups.long.test.ts` runs its programs, and `test/examples/stacks` Prisma and the sockets. */
 import * as mysqlCore from 'drizzle-orm/mysql-core'
 import { drizzle as drizzleOnMysql } from 'drizzle-orm/mysql2'
 import { drizzle as drizzleOnPostgres } from 'drizzle-orm/node-postgres'
@@ -16,6 +16,8 @@ import { DRIVERS } from '../../rules/table/drivers.js'
 import { SECRET } from '../../support/database.js'
 import { PATIENCE_MS } from '../../support/patience.js'
 import { afterChecks } from '../../support/replicas.js'
+import { testAnswers } from '../answers.js'
+import { testMounting } from '../mounting.js'
 import { listen, PATIENT, runGuide } from './guide.js'
 import { testMoves } from './moves.js'
 import { testProtection } from './protection.js'
@@ -209,6 +211,21 @@ describeEachEngine(
       expect(await post('/webhooks/paid')).toEqual([{ node: 'primary' }])
     })
 
+    test("the page after a payment's return route sees what that route has read", async () => {
+      const shop = await withPools(servers)
+      const app = express()
+      await runGuide(servers, 'READ_YOUR_WRITES', { names: { app, db: shop.db, process: { env: {} } }, result: 'undefined' })
+      await runGuide(servers, "'/webhooks'", { names: { app, db: shop.db }, result: 'undefined' })
+      app.get('/checkout/return', (_, res) => shop.read().then(() => res.redirect(303, '/plan')))
+      app.get('/plan', async (_, res) => res.json(await shop.read()))
+      const buyer = new Browser(await listen(app))
+
+      await expect.poll(() => buyer.get('/plan')).toEqual([{ node: 'replica' }])
+      expect(await buyer.get('/checkout/return')).toEqual([{ node: 'primary' }])
+    })
+
+    describe('the answers to the questions', () => testAnswers(servers))
+    describe('mounting the middleware', () => testMounting(servers))
     describe('statements that move', () => testMoves(servers))
 
     // In this order, because they resume, stop and promote the replica.

@@ -1,4 +1,4 @@
-/** Runs the code of docs/two-pools.md as it stands there, against the sources. */
+/** Runs the code of the manual as it stands there, against the sources. */
 import * as crypto from 'node:crypto'
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
@@ -15,6 +15,7 @@ import * as onPostgres from '../../../src/engines/postgres/index.js'
 import * as middleware from '../../../src/http/express.js'
 import * as websocket from '../../../src/http/websocket.js'
 import * as core from '../../../src/index.js'
+import * as observe from '../../../src/observe/index.js'
 import { attach as attachKnex } from '../../../src/orm/knex/index.js'
 import { attach as attachTypeorm } from '../../../src/orm/typeorm/index.js'
 import { redisTokenStore } from '../../../src/stores/redis/index.js'
@@ -24,7 +25,20 @@ import { PATIENCE_MS } from '../../support/patience.js'
 import { PROJECT } from '../compiled-blocks.js'
 import { readDocument } from '../document.js'
 
-const GUIDE = join(PROJECT, 'docs/two-pools.md')
+/** The first of these pages that has a piece of code supplies it. */
+const PAGES = [
+  'two-pools.md',
+  'recipes/users.md',
+  'recipes/jobs.md',
+  'advanced/unread-writes.md',
+  'reference/two-pools.md',
+  'reference/token-stores.md',
+  'recipes/http.md',
+  'questions.md',
+  'advanced/degraded-pages.md',
+  'recipes/testing.md',
+].map(page => join(PROJECT, 'docs', page))
+
 const AsyncFunction = (async () => {}).constructor as FunctionConstructor
 
 /** The only options that the tests add. They are for a busy machine, and for a replica that stays paused. */
@@ -47,8 +61,8 @@ interface Run {
 
 /** The block, or else the code span, that contains `part`. */
 export function codeWith(part: string): string {
-  const blocks = readDocument(GUIDE).blocks.map(({ code }) => code)
-  const spans = readFileSync(GUIDE, 'utf8').match(/(?<=\| `)[^`]+/g) ?? []
+  const blocks = PAGES.flatMap(page => readDocument(page).blocks).map(({ code }) => code)
+  const spans = PAGES.flatMap(page => readFileSync(page, 'utf8').match(/(?<=\| `)[^`]+/g) ?? [])
   const code = [...blocks, ...spans].find(each => each.includes(part))
   if (code === undefined) throw new Error(`the guide has no code with ${part}`)
   return code
@@ -91,6 +105,7 @@ function modulesFor(engine: Servers['engine']) {
     tidemark: core,
     'tidemark/express': middleware,
     'tidemark/knex': patiently(attachKnex),
+    'tidemark/observe': observe,
     'tidemark/postgres': openersOf(engine),
     'tidemark/redis-stores': {
       redisTokenStore: (options: never) => redisTokenStore({ timeoutMs: PATIENCE_MS, ...(options as { client: never }) }),

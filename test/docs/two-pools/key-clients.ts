@@ -8,7 +8,7 @@ import type { Servers } from '../../orm/servers.js'
 import { type RedisServer, startRedis } from '../../support/redis-server.js'
 import { whilePaused } from '../../support/replicas.js'
 import { codeWith } from './guide.js'
-import { asJson, type Customer, customerOf, newUser, startProgram, unrelatedOrder, withBearer } from './programs.js'
+import { asJson, type Customer, customerOf, newUser, startProgram, unrelatedOrder, withBearer, withCookies } from './programs.js'
 
 const PROGRAM = 'userOfKey(authorization'
 const MIDDLEWARE = 'app.use(readYourWrites(db))\n'
@@ -161,6 +161,28 @@ export function testKeyClients(servers: Servers): void {
 
     expect(await headersOfGet()).toEqual([3, false, 'private'])
     expect(await headersOfGet({ [MIDDLEWARE]: `${fragment("carrier: 'header'")}\n` })).toEqual([0, true, 'private'])
+  })
+
+  test("workers with one key and separate cookie jars miss each other's writes, unless they have the header or a store", async () => {
+    const user = await newUser(servers)
+    const newWorker = () => withCookies({ authorization: `Bearer ${user}` })
+
+    async function seesOthersWrite(url: string, worker = newWorker()): Promise<boolean> {
+      await worker.items(url)
+      await servers.cluster.caughtUp()
+      return whilePaused(servers.cluster, async () => {
+        const item = await newWorker().order(url)
+        return (await worker.items(url)).includes(item)
+      })
+    }
+
+    const withoutStore = { [STORE]: '', [IDENTIFY]: '' }
+    const [control, worker] = [await start(withoutStore), newWorker()]
+    await expect.poll(() => seesOthersWrite(control, worker)).toBe(false)
+
+    for (const remedy of [{ ...withoutStore, [MIDDLEWARE]: `${fragment("carrier: 'header'")}\n` }, {}]) {
+      expect(await seesOthersWrite(await start(remedy))).toBe(true)
+    }
   })
 
   test('while Redis is down, the API starts and misses no write, and afterwards it uses Redis', async () => {

@@ -77,8 +77,8 @@ export function asJson(method: string, body?: object, headers = {}): RequestInit
   return { method, headers: { ...headers, 'content-type': 'application/json' }, ...(body && { body: JSON.stringify(body) }) }
 }
 
-export function withCookies(): Customer {
-  const browser = new Browser([])
+export function withCookies(headers = {}): Customer {
+  const browser = new Browser([], headers)
   return customerOf((url, method, body) => browser.fetch(url, asJson(method, body)))
 }
 

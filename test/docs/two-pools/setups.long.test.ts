@@ -1,4 +1,4 @@
-/** The three complete setups of docs/two-pools.md, each in two processes. */
+/** The manual's three complete setups of two pools, each in two processes. */
 import { beforeAll, describe, expect, test } from 'vitest'
 import { describeEachEngine, REPLICA } from '../../orm/servers.js'
 import { redisMissing } from '../../support/redis-server.js'

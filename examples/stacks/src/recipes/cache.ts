@@ -1,4 +1,6 @@
 // An application that already has a cache for everybody. A write deletes the entry, and the next reader fills it.
+// `latest` keeps replication lag out of the cache. A slow reader can still store an old row after the deletion, so entries
+// expire. fencedCache() closes that race too: see docs/recipes/caches.md.
 import { createServer } from 'node:http'
 import express from 'express'
 import { LRUCache } from 'lru-cache'
@@ -6,7 +8,7 @@ import { fastest } from 'tidemark'
 import { readYourWrites } from 'tidemark/express'
 import { db, findPhoto, listen, type Photo } from '../common.js'
 
-const cache = new LRUCache<number, Photo>({ max: 10_000 })
+const cache = new LRUCache<number, Photo>({ max: 10_000, ttl: 60_000 })
 
 async function cachedPhoto(id: number) {
   if (cache.has(id)) return cache.get(id)
