@@ -4,6 +4,7 @@ import { mutantsOf, type SourceMutant } from './mutant.js'
 const rule = (name: string) => ['test/orm/readers/readers.long.test.ts', `readers, on PostgreSQL with ${name}`] as const
 const REFUSAL = rule('Knex a reader is refused by name if its reads would change when they move, and all keep their pools')
 const SEVERAL = rule('TypeORM each of several readers supplies a replica, its pool size and its hooks')
+const ENUMS = rule('one ORM Sequelize parses arrays of enums that are created after attach(), on every server')
 
 export const READERS_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/orm/attach/attachment.ts', [
@@ -13,6 +14,10 @@ export const READERS_MUTANTS: readonly SourceMutant[] = [
     ['reader-with-other-database', 'if (refusal !== undefined) throw refusal', '', REFUSAL],
     ['reader-gets-first-hooks', 'return named ?? this.#readers[0]!', 'return this.#readers[0]!', SEVERAL],
     ['primary-gets-readers-hooks', "if (sideOfNode(node) === 'primary') return this.#writer", '', SEVERAL],
+  ]),
+  ...mutantsOf('src/orm/sequelize/type-ids.ts', [
+    ['type-ids-only-from-attach', 'serverForTypes(attachment.nodes)', 'serverForTypes([])', ENUMS],
+    ['type-ids-not-shared', '{ oidParserMap } of managers', '{ oidParserMap } of [manager]', ENUMS],
   ]),
   ...mutantsOf('src/orm/attach/open-attachments.ts', [
     ['reader-with-other-hook', 'await lifecycle.compareConnections()', '', REFUSAL],
