@@ -7,6 +7,14 @@ const SEVERAL = rule('TypeORM each of several readers supplies a replica, its po
 const ENUMS = rule('one ORM Sequelize parses arrays of enums that are created after attach(), on every server')
 
 export const READERS_MUTANTS: readonly SourceMutant[] = [
+  ...mutantsOf('src/orm/knex/extend-client.ts', [
+    [
+      'stream-needs-pool',
+      ' || this.pool === undefined ?',
+      ' ?',
+      rule('Knex a reader can close right after a stream was left early'),
+    ],
+  ]),
   ...mutantsOf('src/orm/attach/attachment.ts', [
     ['reader-writes', 'return this.#engine.checkOut(db.replica.pool)', 'return this.#engine.checkOut(db.eventual.pool)', REFUSAL],
   ]),
