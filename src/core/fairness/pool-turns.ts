@@ -59,7 +59,7 @@ export class PoolTurns<L> {
 
   /** Call this when a connection has become free. A caller's first request may still wait for a new one to open. */
   readonly onGivenBack = (lease?: L): void => {
-    if (lease !== undefined) this.#leaveShare(lease)
+    if (lease !== undefined && this.#shareSlots.size > 0) this.#leaveShare(lease)
     if (this.#queue.waitingCount > 0) queueMicrotask(() => this.#queue.move())
   }
 

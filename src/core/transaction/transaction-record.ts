@@ -16,8 +16,11 @@ import { type Consequences, declaredConsequences } from '../write/consequences.j
 import { PendingPuts } from './pending-puts.js'
 import type { StatementFacts, Step } from './transaction-steps.js'
 
+const NO_SESSIONS: readonly Session[] = []
+
 export class TransactionRecord<L extends Lease> {
-  readonly sessions = new Set<Session>()
+  /** In the order in which they have joined. The array is replaced rather than changed, so a caller may keep it. */
+  sessions = NO_SESSIONS
   mayHaveWritten = false
   /** Whether `Consequences.getsPolicy` holds for any statement so far. */
   getsPolicy = false
@@ -28,25 +31,30 @@ export class TransactionRecord<L extends Lease> {
   policy: WritePolicy | undefined
   /** Whether commit wait holds the answer to the statement that ends the transaction. */
   mustWait = false
-  /** The scopes that the transaction may have written. `undefined`: possibly everything. */
-  scopes: Set<ScopeId> | undefined = new Set()
-  readonly puts: PendingPuts
+  /** `undefined` until a session has an open transaction here, so a single statement needs none. */
+  puts: PendingPuts | undefined
   readonly #context: ExecutionContext<L, EngineNode<L>>
-  /** The sessions that count this transaction as open. */
-  readonly #openFor = new Set<Session>()
+  #scopes: Set<ScopeId> | undefined
+  #hasUnscopedWrite = false
+  /** How many of the first {@link sessions} count this transaction as open. */
+  #openCount = 0
   #isReadOnly = false
   /** Rows for the session cache (the user's own recent values). They enter it if the transaction commits. */
-  #staged: { readonly write: KeptWrite; readonly value: KeptValue | undefined }[] = []
+  #staged: { readonly write: KeptWrite; readonly value: KeptValue | undefined }[] | undefined
 
   constructor(context: ExecutionContext<L, EngineNode<L>>) {
     this.#context = context
-    this.puts = new PendingPuts(context)
+  }
+
+  /** The scopes that the transaction may have written. `undefined`: possibly everything. */
+  get scopes(): ScopeId[] | undefined {
+    return this.#hasUnscopedWrite ? undefined : [...(this.#scopes ?? [])]
   }
 
   /** To be called before a statement is sent. */
   add(step: Step): void {
     const { session, scopes, writePolicy = session?.writePolicy, consequences = declaredBy(step) } = step
-    if (session !== undefined) this.sessions.add(session)
+    if (session !== undefined && !this.sessions.includes(session)) this.sessions = this.sessions.concat([session])
 
     if (!consequences.recordsPosition) return
     this.mayHaveWritten = true
@@ -59,8 +67,12 @@ export class TransactionRecord<L extends Lease> {
     if (wantsCommitWait) this.#context.onUnheldWrite?.()
     this.mustWait ||= wantsCommitWait && this.#context.commitWaitMs !== undefined
 
-    if (scopes === undefined) this.scopes = undefined
-    else for (const scope of scopes) this.scopes?.add(scope)
+    if (scopes === undefined) {
+      this.#hasUnscopedWrite = true
+    } else {
+      this.#scopes ??= new Set()
+      for (const scope of scopes) this.#scopes.add(scope)
+    }
   }
 
   /**
@@ -72,10 +84,7 @@ export class TransactionRecord<L extends Lease> {
     if (kind === 'begin') this.#isReadOnly = readOnly
     if (this.#isReadOnly && !this.mayHaveWritten) return
 
-    for (const session of this.sessions) {
-      if (!this.#openFor.has(session)) session.causal.openTransaction()
-      this.#openFor.add(session)
-    }
+    while (this.#openCount < this.sessions.length) this.sessions[this.#openCount++]!.causal.openTransaction()
   }
 
   /**
@@ -83,7 +92,7 @@ export class TransactionRecord<L extends Lease> {
    * too. The writes have met other users' rows, and the caller may have given up because of these rows.
    */
   get needsPosition(): boolean {
-    return this.mayHaveWritten && (this.sessions.size > 0 || this.policy !== undefined || this.mustWait)
+    return this.mayHaveWritten && (this.sessions.length > 0 || this.policy !== undefined || this.mustWait)
   }
 
   /** Tells the sessions that a COMMIT may have happened at an unknown position. So their next read goes to the primary. */
@@ -94,8 +103,12 @@ export class TransactionRecord<L extends Lease> {
   /** Tells {@link puts} what a statement has done. Only an explicit COMMIT proves that their transaction has committed. */
   noteAnswer(step: Step, { isOpen, isUndone }: { readonly isOpen: boolean; readonly isUndone: boolean }): void {
     const { statement, session, consequences = declaredBy(step) } = step
-    const mayCommitWrites = isOpen && (this.mayHaveWritten || this.#openFor.size > 0)
-    if (mayCommitWrites && session !== undefined) this.puts.openFor(session)
+    const mayCommitWrites = isOpen && (this.mayHaveWritten || this.#openCount > 0)
+    if (mayCommitWrites && session !== undefined) {
+      this.puts ??= new PendingPuts(this.#context)
+      this.puts.openFor(session)
+    }
+    if (this.puts === undefined) return
 
     if (consequences.getsPolicy) this.puts.note('wrote')
 
@@ -106,6 +119,7 @@ export class TransactionRecord<L extends Lease> {
 
   /** Keeps rows until the transaction ends. */
   stage(session: Session, key: string, value: KeptValue | undefined): void {
+    this.#staged ??= []
     // The statement has run already. So the primary's present position does not tell which writes it has seen.
     this.#staged.push({ write: this.#context.caches.begin(session.author, key, Position.zero), value })
   }
@@ -113,12 +127,15 @@ export class TransactionRecord<L extends Lease> {
   /**
    * Takes out the rows that `stage` has kept. The function that it returns puts them into the session cache with the
    * position of the commit. Without a position, that function removes the cache's present values for the same keys.
+   * `undefined`: there are no such rows.
    */
-  takeStaged(): (position: Position | undefined) => void {
+  takeStaged(): ((position: Position | undefined) => void) | undefined {
+    if (this.#staged === undefined) return undefined
+
     const context = this.#context
     // Check for other writes of this user first: once recorded, this commit would count as one of them.
     const staged = this.#staged.map(({ write, value }) => ({ write, value: context.caches.isAlone(write) ? value : undefined }))
-    this.#staged = []
+    this.#staged = undefined
 
     return position => {
       for (const { write, value } of staged) keepWritten(write, value, position, context)
@@ -127,17 +144,17 @@ export class TransactionRecord<L extends Lease> {
 
   /** Lets the sessions know that the transaction is not open any more. */
   letGo(): void {
-    for (const session of this.#openFor) session.causal.closeTransaction()
-    this.#openFor.clear()
-    this.puts.close()
+    while (this.#openCount > 0) this.sessions[--this.#openCount]!.causal.closeTransaction()
+    this.puts?.close()
     this.#isReadOnly = false
   }
 
   /** Empties the record when no transaction is open any more. The next statement begins a new record. */
   clear(): void {
     this.letGo()
-    this.sessions.clear()
-    this.scopes = new Set()
+    this.sessions = NO_SESSIONS
+    this.#scopes = undefined
+    this.#hasUnscopedWrite = false
     this.policy = undefined
     this.mayHaveWritten = false
     this.getsPolicy = false

@@ -86,6 +86,8 @@ interface SentStep {
   readonly seen: Seen | undefined
   /** The outcome of a stream. It is counted when it begins, since its rows reach the application from then on. */
   readonly served?: Outcome | undefined
+  /** Set by `stream`: the application gets the rows as they come, so the answer cannot be withheld. */
+  readonly isDelivered?: boolean
 }
 
 /** What a statement's answer means for the transaction. It is decided before any session learns of it. */
@@ -221,30 +223,23 @@ export class Transaction<L extends Lease, K extends L = L> {
    * Runs one statement, once. `send` must not reject: an error is a part of the answer. Rejects with
    * `ConfigurationError`, before anything is sent, if the statement's write policy cannot work.
    */
-  async run<R>(step: Step, send: (plan: StepPlan) => Promise<StepAnswer<R>>): Promise<StepOutcome<R>> {
-    // 1. The statement's session joins the transaction.
-    const sentStep = this.#begin(step)
+  run<R>(step: Step, send: (plan: StepPlan) => Promise<StepAnswer<R>>): Promise<StepOutcome<R>> {
+    try {
+      // 1. The statement's session joins the transaction.
+      const sentStep = this.#begin(step)
 
-    // 2. Send the statement. The answer of a replaced primary does not count.
-    const { policy, mayHaveWritten } = this.#record
-    const { inFlight } = this.#host
-    const use = step.canMove ? inFlight.enter(this.node, this.kept, true) : undefined
-    const sending = send({
-      asks: (sentStep.expectsEnd && this.#needsEndPosition) || needsBound(step, false),
-      policy: sentStep.expectsEnd && mayHaveWritten && this.isOpen ? policy : undefined,
-    })
-    const sent = await (step.isStream ? this.#noteStream(sentStep, sending) : sending)
-    if (use !== undefined) inFlight.leave(use)
+      // 2. Send the statement.
+      const { policy, mayHaveWritten } = this.#record
+      const use = step.canMove ? this.#host.inFlight.enter(this.node, this.kept, true) : undefined
+      const sending = send({
+        asks: (sentStep.expectsEnd && this.#needsEndPosition) || needsBound(step, false),
+        policy: sentStep.expectsEnd && mayHaveWritten && this.isOpen ? policy : undefined,
+      })
 
-    const replaced = this.#replaced()
-    const answer: StepAnswer<R> = replaced === undefined ? sent : { error: replaced, isLost: true, position: () => undefined }
-
-    const { cache, session, standby } = step
-    if (cache !== undefined && session !== undefined && !standby && answer.error === undefined) {
-      this.keepWhenCommitted(session, cache, answer.rows)
+      return this.#end(sentStep, step.isStream ? this.#noteStream(sentStep, sending) : sending, use)
+    } catch (error) {
+      return Promise.reject(error)
     }
-
-    return await this.#end(sentStep, answer, (answer.rows?.length ?? 0) > 0)
   }
 
   /**
@@ -256,13 +251,12 @@ export class Transaction<L extends Lease, K extends L = L> {
     const replaced = this.#replaced()
     if (replaced !== undefined) throw replaced
 
-    const sentStep = { ...this.#begin(step), served: this.reads.count(step) }
+    const sentStep = { ...this.#begin(step), served: this.reads.count(step), isDelivered: true }
     const sending = send(() => {
       if (!this.isOpen && this.#needsEndPosition) this.#record.doubt(this.lease)
     })
-    const answer = await this.#noteStream(sentStep, sending)
 
-    const outcome = await this.#end(sentStep, answer, true)
+    const outcome = await this.#end(sentStep, this.#noteStream(sentStep, sending))
     await this.held
     return outcome
   }
@@ -340,9 +334,25 @@ export class Transaction<L extends Lease, K extends L = L> {
     return { step, expectsEnd, sentAt: clock.now(), bookmark, seen: bookmark?.seen }
   }
 
+  /** The answer of a replaced primary does not count. The rows of a write that does count are staged for the session cache. */
+  #accept<R>({ cache, session, standby }: Step, answer: StepAnswer<R>): StepAnswer<R> {
+    const replaced = this.#replaced()
+    if (replaced !== undefined) return { error: replaced, isLost: true, position: () => undefined }
+
+    if (cache !== undefined && session !== undefined && !standby && answer.error === undefined) {
+      this.keepWhenCommitted(session, cache, answer.rows)
+    }
+    return answer
+  }
+
   /** Steps 3 to 5: records which position the statement has committed, and how new the data is that it has shown. */
-  async #end<R>(sentStep: SentStep, answer: StepAnswer<R>, hasRows: boolean): Promise<StepOutcome<R>> {
-    const { step, sentAt } = sentStep
+  async #end<R>(sentStep: SentStep, sending: Promise<StepAnswer<R>>, use?: Use<L>): Promise<StepOutcome<R>> {
+    const { step, sentAt, isDelivered = false } = sentStep
+    const sent = await sending
+    if (use !== undefined) this.#host.inFlight.leave(use)
+
+    const answer = isDelivered ? sent : this.#accept(step, sent)
+    const hasRows = isDelivered || (answer.rows?.length ?? 0) > 0
     const { result, error } = answer
     const record = this.#record
     if (answer.isLost) this.#isLost = true
@@ -363,12 +373,12 @@ export class Transaction<L extends Lease, K extends L = L> {
     // 4. Give the position to the sessions. A ROLLBACK TO may have undone the statement of a staged value, so it drops them all.
     record.noteAnswer(step, effect)
     const putStaged = isUndone || !isOpen ? record.takeStaged() : undefined
-    const authors = isUndone || isOpen ? undefined : [...record.sessions]
+    const authors = isUndone || isOpen ? undefined : record.sessions
     const writers = authors && !record.getsPolicy ? [] : authors
     const { policy } = record
     if (recordsEnd) await this.#enter(position, sentAt, !isUndone)
     putStaged?.(isUndone ? undefined : endPosition)
-    if (!isOpen) record.puts.close(endPosition)
+    if (!isOpen) record.puts?.close(endPosition)
 
     if (isOpen) this.#noteUnknownPositions(step, answer, isUndone)
     if (boundsRead) this.#boundRead(step, position)
@@ -475,7 +485,7 @@ export class Transaction<L extends Lease, K extends L = L> {
     const mayCommit = step.mayCommit ?? mayHaveCommitted(step.statement, false)
     if (effect.isOpen && !mayCommit) return undefined
 
-    const authors = effect.recordsEnd ? [...record.sessions] : []
+    const authors = effect.recordsEnd ? record.sessions : []
     const held = this.#host.commitWait?.hold(position, authors)
     this.held = held
     void held?.then(() => {
@@ -485,12 +495,11 @@ export class Transaction<L extends Lease, K extends L = L> {
   }
 
   /** Gives the position of the commit to every session that took part in the transaction. */
-  #enter(position: Position | undefined, sentAt: number, acknowledged: boolean): Promise<unknown> {
+  #enter(position: Position | undefined, sentAt: number, acknowledged: boolean): Promise<unknown> | undefined {
     const { sessions, scopes } = this.#record
     const commit = { node: this.node, sentAt, lineage: this.lease.writes, acknowledged }
-    const written = scopes && [...scopes]
-    const authors = sessions.size === 0 ? [undefined] : [...sessions]
-    return Promise.all(authors.map(session => this.#host.entered(session, position, written, commit)))
+    if (sessions.length <= 1) return this.#host.entered(sessions[0], position, scopes, commit)
+    return Promise.all(sessions.map(session => this.#host.entered(session, position, scopes, commit)))
   }
 }
 

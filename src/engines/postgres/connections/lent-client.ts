@@ -133,10 +133,10 @@ class LentClient {
   }
 
   lend(methods: Methods, borrower: Borrower): Loan {
-    const { release, ...others } = methods
+    const { release } = methods
     // A library may keep one of these methods, and call it in later checkouts. So each stays the same function.
     if (this.#methods === undefined) {
-      for (const name of Object.keys(others)) this.#define(name, (...args: never[]) => this.#call(name, args))
+      for (const name of Object.keys(methods)) this.#define(name, (...args: never[]) => this.#call(name, args))
     }
     this.#methods = methods
     this.#borrower = borrower

@@ -24,7 +24,10 @@ export interface Notified {
 export class ClientEvents {
   readonly #client: EventEmitter
   readonly #emitter: EventEmitter
-  readonly #forwarders: readonly (readonly [event: string, listener: Listener])[]
+  readonly #forwarded: readonly string[]
+  readonly #outlivesConnection: () => boolean
+  /** A listener for each forwarded event. Most clients that only read never hold a connection, and need none. */
+  #forwarders: readonly Listener[] | undefined
   #heard: EventEmitter | undefined
   /** Where the client was checked out. `undefined` while it has no user. */
   #ofUser: AsyncResource | undefined
@@ -38,10 +41,10 @@ export class ClientEvents {
    * and `end`, because libraries would discard the client. `emitter`: the object behind `client`, if that is a proxy.
    */
   constructor(client: EventEmitter, forwarded: readonly string[], outlivesConnection: () => boolean, emitter = client) {
-    const hides = (event: string) => (event === 'error' || event === 'end') && outlivesConnection()
     this.#client = client
     this.#emitter = emitter
-    this.#forwarders = forwarded.map(event => [event, (...args) => hides(event) || this.#forward(event, args)])
+    this.#forwarded = forwarded
+    this.#outlivesConnection = outlivesConnection
   }
 
   /** To be called in the context of the caller who gets the client. */
@@ -56,7 +59,11 @@ export class ClientEvents {
 
   /** Passes on the events of `connection`, and no longer those of the previous one. */
   listenTo(connection: EventEmitter | undefined): void {
-    for (const [event, listener] of this.#forwarders) {
+    this.#forwarders ??= this.#forwarded.map(event => this.#forward.bind(this, event))
+
+    for (let index = 0; index < this.#forwarded.length; index++) {
+      const event = this.#forwarded[index]!
+      const listener = this.#forwarders[index]!
       this.#heard?.removeListener(event, listener)
       connection?.on(event, listener)
     }
@@ -79,7 +86,9 @@ export class ClientEvents {
   }
 
   /** Held notifications keep their order. */
-  #forward(event: string, args: readonly unknown[]): void {
+  #forward(event: string, ...args: unknown[]): void {
+    if ((event === 'error' || event === 'end') && this.#outlivesConnection()) return
+
     const held = event === 'notification' ? this.#onNotification?.hold() : undefined
     if (held === undefined) this.emit(event, args)
     else this.#held = Promise.all([this.#held, held]).then(() => nextTick(() => this.emit(event, args)))
@@ -87,6 +96,8 @@ export class ClientEvents {
 
   /** An `error` without a listener throws nothing. The statements on a broken connection fail in any case. */
   emit(event: string, args: readonly unknown[] = []): void {
+    if (EventEmitter.prototype.listenerCount.call(this.#emitter, event) === 0) return
+
     for (const listener of EventEmitter.prototype.rawListeners.call(this.#emitter, event) as Listener[]) {
       const call = () => {
         if (event === 'notification') this.#onNotification?.onDeliver()

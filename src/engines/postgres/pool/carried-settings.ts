@@ -83,7 +83,10 @@ function valueInSet(name: string, value: string | null): string {
 
 /** The session setting to blame if `sent` pins its client. `undefined`: it makes none with a known name. */
 export function pinningSettingOf(sent: ClientStatement<PostgresTypes>): string | undefined {
-  const lasting = sent.classified.statement.sets.filter(({ isLocal }) => !isLocal)
+  const { sets } = sent.classified.statement
+  if (sets.length === 0) return undefined
+
+  const lasting = sets.filter(({ isLocal }) => !isLocal)
   const names = lasting.flatMap(({ name, parameter }) => textOf(name ?? parameter, sent) ?? []).map(settingName)
   const pinning = names.filter(name => !TRAVELS.test(name))
   return pinning.find(name => name !== SEARCH_PATH) ?? pinning[0] ?? names[0]

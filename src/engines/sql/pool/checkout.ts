@@ -360,11 +360,12 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     }
   }
 
-  async #runCancellable(input: Input<T>, values: Values<T>, options: StatementOptions): Running<T> {
+  #runCancellable(input: Input<T>, values: Values<T>, options: StatementOptions): Running<T> {
+    const fail = (error: unknown) => this.#fail(input, options, error)
     try {
-      return await this.runNow(input, values, options)
+      return this.runNow(input, values, options).catch(fail)
     } catch (error) {
-      return await this.#fail(input, options, error)
+      return fail(error)
     }
   }
 

@@ -1,9 +1,11 @@
 import { returnController, takeController } from '../../../core/support/spare-controllers.js'
 
+const SETTLED = Promise.resolve()
+
 /** Runs the statements of one client one after the other, as a connection does. */
 export class StatementQueue {
   /** Settles when the last statement has ended. */
-  #tail: Promise<unknown> = Promise.resolve()
+  #tail: Promise<unknown> = SETTLED
   #length = 0
   #isAborted = false
   /** The error for the statement at the head of the queue, if that one was cancelled. */
@@ -40,12 +42,13 @@ export class StatementQueue {
     // Most clients send one statement at a time, which needs no chain of promises.
     const result =
       this.#length++ === 0 ? statement() : this.#tail.then(this.#unlessFailed(this.#unlessClosed(statement), alwaysRuns))
-    const settled = () => {
-      this.#cancellation = undefined
-      if (--this.#length === 0) this.#onDrain?.()
-    }
-    this.#tail = result.then(settled, settled)
+    this.#tail = result.then(this.#onSettled, this.#onSettled)
     return result
+  }
+
+  readonly #onSettled = (): void => {
+    this.#cancellation = undefined
+    if (--this.#length === 0) this.#onDrain?.()
   }
 
   /** Fails all statements that have not been sent yet, and the read that {@link untilAborted} waits for. */
