@@ -54,11 +54,11 @@ Options:
       --quick      The same in less time. Use it to try a benchmark, and do not quote its numbers
       --engine E   overhead only: postgres or mysql. Default postgres
       --rounds N   unleash, unleash-cost, relief, primary, overhead, proxy: how often each variant is measured
-                   In unleash-cost, each round has new processes. Default 3
+                   By default, unleash-cost runs as many rounds as fit into about six minutes
       --only TEXT  unleash, relief, primary, outage, overhead, counts, fleet, clients: just the rows whose names contain TEXT; may be repeated
       --rate N     unleash, unleash-cost, relief, primary, outage: pages a second. Lower it if a time is given as 'saturated'
       --functions  counts only: also list the calls of each function, with its source file
-      --json       Print one JSON object
+      --json       Print one JSON object. The tables then go to the standard error
   -h, --help       Show this
 
 Options of unleash and unleash-cost:
@@ -72,6 +72,12 @@ Exit codes: 0 measured, 1 failed, 2 the command line was not understood.`
 function refuse(message) {
   console.error(`bench: ${message}\nRun 'npm run bench -- --help' to see the options.`)
   process.exit(2)
+}
+
+/** A terminal shows only the current step, and a log gets a line for each. */
+function progress(text) {
+  if (process.stderr.isTTY) process.stderr.write(`\r\x1b[K${text}`)
+  else if (text !== '') console.error(`${Math.round(process.uptime())} s: ${text}`)
 }
 
 function wholeNumber(option, text, min, max) {
@@ -136,8 +142,8 @@ for (const tarball of baselines) {
 if (baselines.length > 1 && name.startsWith('unleash')) refuse(`${name} takes one --baseline, not ${baselines.length}`)
 if (dryRun && (baseline ?? rounds ?? rate) !== undefined) refuse('--dry-run takes no --baseline, --rounds or --rate')
 const { run } = await BENCHMARKS[name]()
-const progress = text => process.stderr.isTTY && process.stderr.write(`\r\x1b[K${text}`)
 const options = { quick, engine, rounds, rate, only, baseline, baselines, keep, dryRun, listsFunctions, progress }
 const { result, table } = await run(options)
 progress('')
+if (values.json) console.error(table)
 console.log(values.json ? JSON.stringify(result) : table)

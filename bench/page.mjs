@@ -13,13 +13,13 @@
 //   npm run --silent bench -- proxy --json > docs/data/proxy.json
 import { readFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
-import { MIN_PROCESSES } from '../.tmp/bench/unleash/cost/result.js'
-import { costSentence, costs, tables as costTables } from '../.tmp/bench/unleash/cost/tables.js'
+import { isPublishable } from '../.tmp/bench/unleash/cost/result.js'
+import { addedShare, costs, tables as costTables, isCurrent } from '../.tmp/bench/unleash/cost/tables.js'
 import { image as unleashImage, picture as unleashPicture } from '../.tmp/bench/unleash/picture.js'
-import { savingSentence, tables as unleashTables } from '../.tmp/bench/unleash/tables.js'
+import { savingRange, savingSentence, tables as unleashTables } from '../.tmp/bench/unleash/tables.js'
 import { tables as latestTables } from './latest/tables.mjs'
-import { entries, fleet, measuredOn, overhead, primary, where, withBlock } from './page/blocks.mjs'
-import { coordination, cpuInNode, headroom, polling } from './page/summaries.mjs'
+import { entries, fleet, overhead, primary, where, withBlock } from './page/blocks.mjs'
+import { coordination, cpuInNode, headroom, polling, sources } from './page/summaries.mjs'
 import { proxyTables } from './proxy/tables.mjs'
 import { picture as reliefPicture } from './relief/picture.mjs'
 import { tables as reliefTables } from './relief/tables.mjs'
@@ -30,12 +30,12 @@ const RELIEF_IMAGE = "![The primary's load with each approach, at 30 ms and 3 s 
 
 /** Each name is that of a file in docs/data, and of a block in bench/README.md. */
 const TABLES = {
-  unleash: result => unleashTables(withoutBaseline(result, 'turns')),
-  'unleash-cost': result => costTables(withoutBaseline(result, 'series')),
+  unleash: result => unleashTables(withoutBaseline(result)),
+  'unleash-cost': result => costTables(result, isCurrent),
   relief: result => reliefTables(withLag(result)),
   primary,
-  overhead,
-  'overhead-mysql': overhead,
+  overhead: result => overhead(withoutBaselineRatios(result)),
+  'overhead-mysql': result => overhead(withoutBaselineRatios(result)),
   entries,
   fleet,
   latest: latestTables,
@@ -44,9 +44,10 @@ const TABLES = {
 
 /** Likewise for docs/performance.md. */
 const SUMMARIES = {
-  'unleash-cost': result => costs(withoutBaseline(result, 'series')),
+  unleash: result => `${unleashImage(result, 'pictures/unleash.svg')}\n\n${savingRange(result)}`,
+  'unleash-cost': costs,
   relief: () => RELIEF_IMAGE,
-  overhead: cpuInNode,
+  overhead: result => cpuInNode(withoutBaselineRatios(result)),
   primary: headroom,
   fleet: polling,
   entries: coordination,
@@ -58,22 +59,11 @@ const resultOf = name => JSON.parse(readFileSync(`data/${name}.json`, 'utf8'))
 const withLag = result => ({ ...result, rows: result.rows.filter(({ lagMs }) => lagMs > 0) })
 
 /** So are those of the build given with `--baseline`. */
-const withoutBaseline = (result, list) => ({ ...result, [list]: result[list].filter(({ baseline }) => baseline === undefined) })
+const withoutBaseline = result => ({ ...result, turns: result.turns.filter(isCurrent) })
 
-/** The README's opening: the default mode's saving together with its price. */
-const trade = (saved, paid) => `${savingSentence(saved)}\n${costSentence(withoutBaseline(paid, 'series'))}`
-
-/** The README's chart, and the benchmark that each of its figures comes from. */
-function headline(saved, paid) {
-  const rounds = saved.rounds === 1 ? 'one round' : `${saved.rounds} rounds`
-  const setupOfCosts = measuredOn(paid) === measuredOn(saved) ? 'on the same machine' : `with ${measuredOn(paid)}`
-  return [
-    unleashImage(saved, 'docs/pictures/unleash.svg'),
-    '',
-    `The chart and the primary's percentages come from [\`npm run bench -- unleash\`](bench/README.md#unleash), in ${rounds}:`,
-    `${measuredOn(saved)}.`,
-    `The figures per request come from [\`npm run bench -- unleash-cost\`](docs/performance.md#offload-and-latency), ${setupOfCosts}.`,
-  ].join('\n')
+/** The name of a baseline's row ends with its version in parentheses. */
+function withoutBaselineRatios({ ratios }) {
+  return { ratios: Object.fromEntries(Object.entries(ratios).filter(([name]) => !name.endsWith(')'))) }
 }
 
 function fill(page, name, text) {
@@ -81,21 +71,16 @@ function fill(page, name, text) {
   console.log(`${page}, ${name}:\n\n${text}\n`)
 }
 
-if (resultOf('unleash-cost').processes < MIN_PROCESSES) {
-  throw new Error(
-    `docs/data/unleash-cost.json has fewer than ${MIN_PROCESSES} processes per mode. Run unleash-cost without --rounds`,
-  )
+if (!isPublishable(resultOf('unleash-cost'))) {
+  throw new Error('docs/data/unleash-cost.json is not the result of a full run. Run unleash-cost without --quick and --rounds')
 }
 
 for (const [name, format] of Object.entries(TABLES)) {
   const result = resultOf(name)
   fill('../bench/README.md', name, `${format(result)}\n\n${where(result, `../docs/data/${name}.json`)}`)
 }
-for (const [name, format] of Object.entries(SUMMARIES)) {
-  const result = resultOf(name)
-  fill('performance.md', name, `${format(result)}\n\n${where(result, `data/${name}.json`)}`)
-}
-fill('../README.md', 'saving', trade(resultOf('unleash'), resultOf('unleash-cost')))
-fill('../README.md', 'unleash', headline(resultOf('unleash'), resultOf('unleash-cost')))
+for (const [name, format] of Object.entries(SUMMARIES)) fill('performance.md', name, format(resultOf(name)))
+fill('performance.md', 'sources', sources(Object.keys(SUMMARIES).map(name => ({ name, ...resultOf(name).machine }))))
+fill('../README.md', 'saving', savingSentence(resultOf('unleash'), addedShare(resultOf('unleash-cost'))))
 writeFileSync('pictures/unleash.svg', unleashPicture(resultOf('unleash')))
 writeFileSync('pictures/relief.svg', reliefPicture(withLag(resultOf('relief'))))

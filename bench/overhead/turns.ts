@@ -25,7 +25,7 @@ export async function takeTurns(variants: readonly Variant[], turns: number, ope
   for (const { variant, cpuUs, wallUs } of totals) variant.rounds.push({ cpuUs: cpuUs / operations, wallUs: wallUs / operations })
 }
 
-function shuffled<T>(items: readonly T[]): T[] {
+export function shuffled<T>(items: readonly T[]): T[] {
   return items
     .map(item => ({ item, key: Math.random() }))
     .sort((a, b) => a.key - b.key)

@@ -1,10 +1,12 @@
-// The measured parts of bench/README.md and of the README, as Markdown.
+// The measured parts of bench/README.md, as Markdown.
 import { count, milliseconds, percent, ratio, table, withRange } from '../markdown.mjs'
 
+export const majorOf = version => version.replace(/^v|\..*/g, '')
+
 /** The version and the machine of a result. */
-export function measuredOn({ machine: { tidemark, cpu, cores, node, postgres, mysql } }) {
+function measuredOn({ machine: { tidemark, cpu, cores, node, postgres, mysql } }) {
   const server = mysql === undefined ? `PostgreSQL ${postgres}` : `MySQL ${mysql}`
-  return `Tidemark ${tidemark} on ${cpu}, ${cores} cores, Node ${node.replace(/^v|\..*/g, '')}, ${server}`
+  return `Tidemark ${tidemark} on ${cpu}, ${cores} cores, Node ${majorOf(node)}, ${server}`
 }
 
 /** The line under a table. `file` is the path from the page to the results. */

@@ -1,5 +1,6 @@
 // The measured sentences of docs/performance.md.
 import { count, percent } from '../markdown.mjs'
+import { majorOf } from './blocks.mjs'
 
 /** The range of the overhead's whole requests, and that of its other rows. A row whose control is off does not count. */
 export function cpuInNode({ ratios }) {
@@ -51,4 +52,23 @@ export function coordination({ rows }) {
     'With commit wait, the processes also [coordinate through the primary](../bench/README.md#coordination-overhead), which takes',
     `${ofCore(50)} processes, and ${ofCore(100)}.`,
   ].join('\n')
+}
+
+/** Names each machine once, with the results that it has produced. `runs`: each benchmark's `name`, and its result's `machine`. */
+export function sources(runs) {
+  const hardware = ({ cpu, cores }) => `${cpu} with ${cores} cores`
+  const software = ({ tidemark, node, postgres }) => `Tidemark ${tidemark}, Node ${majorOf(node)}, PostgreSQL ${postgres}`
+  const links = group => group.map(({ name }) => `[${name}](data/${name}.json)`).join(', ')
+
+  const paragraphs = groupsOf(runs, hardware).flatMap(([machine, onMachine]) => [
+    `On ${machine}:`,
+    groupsOf(onMachine, software)
+      .map(([versions, group]) => `- ${versions}: ${links(group)}`)
+      .join('\n'),
+  ])
+  return paragraphs.join('\n\n')
+}
+
+function groupsOf(items, keyOf) {
+  return [...new Set(items.map(keyOf))].map(key => [key, items.filter(item => keyOf(item) === key)])
 }

@@ -1,34 +1,27 @@
 /**
  * Runs Unleash in one mode. Only `adopt`, `attachTo` and `openTwoPools` are what a user of Tidemark writes.
  *
- * This file is copied next to the installed packages, so it may import only types from its neighbours.
+ * This folder is copied next to the installed packages, so the application may import no file outside it.
  */
 import { randomBytes } from 'node:crypto'
-import type { Express, Request } from 'express'
+import type { Express } from 'express'
 import type { Knex } from 'knex'
 import pg from 'pg'
 import type { Tidemark } from 'tidemark/postgres'
-import type { AppConfig, Command, ReadCounts } from './modes.js'
-
-/** Not a literal in the import, because the repository does not have this package's types. */
-const UNLEASH: string = 'unleash-server'
-const DEFAULT_POOL_SIZE = 4
-/** Waiting writes hold their connections, so the manual advises a larger pool for commit wait. */
-const COMMIT_WAIT_POOL_SIZE = 7
-const RATE_LIMITS = ['createUser', 'simpleLogin', 'authentication', 'searchFeatures']
+import type { AppConfig, Command } from './modes.js'
+import { ATTACH_OPTIONS, isRead, MIDDLEWARE_OPTIONS, poolSizeOf, readCountsOf, startUnleash } from './start-unleash.js'
 
 const config: AppConfig = JSON.parse(process.argv[2]!)
-const POOL = { max: DEFAULT_POOL_SIZE, idleTimeoutMillis: config.idleTimeoutMs }
+/** The idle timeout is Unleash's default. */
+const POOL = { max: poolSizeOf(config.mode), idleTimeoutMillis: 30_000 }
 const uncheckedReads = { total: 0, onReplica: 0 }
 let adopted: Promise<Tidemark> | undefined
-
-const isRead = (sql: string) => /^\s*(select|with)\b/i.test(sql) && !/\b(insert|update|delete)\b/i.test(sql)
 
 function adopt(app: Express, opening: Promise<Tidemark>): void {
   adopted = opening
   const middleware = adopted.then(async db => {
     const { readYourWrites } = await import('tidemark/express')
-    return readYourWrites(db, { user: (req: Request & { user?: { id?: number } }) => req.user?.id })
+    return readYourWrites(db, MIDDLEWARE_OPTIONS)
   })
   app.use((req, res, next) => void middleware.then(run => run(req, res, next), next))
 }
@@ -38,9 +31,7 @@ async function attachTo(knex: Knex): Promise<Tidemark> {
   return attach<Tidemark>(knex, {
     replicas: [config.replica],
     useReplicas: !config.isDryRun,
-    failoverWaitMs: 10_000,
-    pool: { query_timeout: 10_000, connectionTimeoutMillis: 15_000 },
-    logger: console,
+    ...ATTACH_OPTIONS,
     ...(config.mode === 'commit wait' ? { guarantee: 'commit-wait' } : { secret: randomBytes(32).toString('hex') }),
     ...(config.redis !== undefined && { store: await redisStore(config.redis) }),
   })
@@ -96,43 +87,20 @@ function splitUnchecked(knex: Knex): void {
   })
 }
 
-async function startUnleash() {
-  const { start } = await import(UNLEASH)
+function beforeRoutes(app: Express, knex: Knex): void {
   const { mode } = config
-  const max = mode.includes('commit wait') ? COMMIT_WAIT_POOL_SIZE : DEFAULT_POOL_SIZE
-
-  // Unleash first runs each hourly and daily job after a random delay of 2 to 30 s. This moves them all into the warmup.
-  const { random } = Math
-  Math.random = () => (new Error().stack?.includes('randomJitter') ? 0.1 : random())
-  const unleash = await start({
-    databaseUrl: config.primary,
-    db: { ssl: false, disableMigration: !config.migrates, pool: { ...POOL, max } },
-    server: { host: '127.0.0.1', port: 0 },
-    versionCheck: { enable: false },
-    rateLimiting: Object.fromEntries(RATE_LIMITS.map(name => [`${name}MaxPerMinute`, 1_000_000])),
-    preRouterHook(app: Express, _config: unknown, _services: unknown, _stores: unknown, knex: Knex) {
-      if (mode === 'commit wait' || mode.startsWith('sessions')) adopt(app, attachTo(knex))
-      if (mode.startsWith('two pools')) adopt(app, openTwoPools(knex))
-      if (mode === 'a replica, unchecked') splitUnchecked(knex)
-    },
-  })
-  Math.random = random
-  return unleash
-}
-
-function readCounts(db: Tidemark | undefined): ReadCounts {
-  if (db === undefined) return uncheckedReads
-  const { total, onPrimary } = db.stats().reads
-  return { total, onReplica: Object.values(onPrimary).reduce((left, reads) => left - reads, total) }
+  if (mode === 'commit wait' || mode.startsWith('sessions')) adopt(app, attachTo(knex))
+  if (mode.startsWith('two pools')) adopt(app, openTwoPools(knex))
+  if (mode === 'a replica, unchecked') splitUnchecked(knex)
 }
 
 process.on('disconnect', () => process.exit())
-const { server, services } = await startUnleash()
+const unleash = await startUnleash({ url: config.primary, pool: POOL, migrates: config.migrates, beforeRoutes })
 const db = await adopted
 
 process.on('message', async (command: Command) => {
-  if (command === 'flush') await Promise.all([services.lastSeenService.store(), services.clientInstanceService.bulkAdd()])
+  if (command === 'flush') await unleash.flush()
   if (command === 'close') await db?.close()
-  process.send!(readCounts(db))
+  process.send!(db === undefined ? uncheckedReads : readCountsOf(db))
 })
-process.send!(server.address().port)
+process.send!(unleash.port)

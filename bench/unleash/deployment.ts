@@ -11,8 +11,6 @@ export interface DeploymentOptions {
   readonly build: Build
   readonly isDryRun?: boolean
   readonly migrates?: boolean
-  /** Of the application's pools. Default: Unleash's own, 30 seconds. */
-  readonly idleTimeoutMs?: number
 }
 
 export interface Deployment {
@@ -34,13 +32,13 @@ interface Service {
 /** Starts the processes, runs `work`, and ends them. */
 export async function withDeployment<T>(
   servers: Servers,
-  { mode, build, isDryRun = false, migrates = false, idleTimeoutMs = 30_000 }: DeploymentOptions,
+  { mode, build, isDryRun = false, migrates = false }: DeploymentOptions,
   work: (deployment: Deployment) => Promise<T>,
 ): Promise<T> {
   const proxy = mode === 'proxy, commit wait' ? await startProxy(servers, build, isDryRun) : undefined
   const redis = needsRedis(mode) ? await startRedis() : undefined
   const urls = { primary: (proxy ?? servers.primary).url, replica: servers.replica.url, redis: redis?.url }
-  const config: AppConfig = { mode, isDryRun, migrates, idleTimeoutMs, ...urls }
+  const config: AppConfig = { mode, isDryRun, migrates, ...urls }
   const app = new Program(build.node, [build.app, JSON.stringify(config)])
 
   try {

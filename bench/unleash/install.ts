@@ -1,6 +1,6 @@
 /** Installs Unleash in a folder, and each build of Tidemark below it, from a tarball as a user would. */
 import { execFileSync } from 'node:child_process'
-import { copyFileSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { cpSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 
 export const UNLEASH_VERSION = '8.2.0'
@@ -44,7 +44,7 @@ export function installBuild(folder: string, tarball: string, node: string): Bui
   install(folder, { tidemark: `file:${resolve(tarball)}` })
 
   const app = join(folder, 'app.js')
-  copyFileSync(new URL('app.js', import.meta.url), app)
+  cpSync(new URL('./', import.meta.url), folder, { recursive: true })
   const { version } = JSON.parse(readFileSync(join(folder, 'node_modules/tidemark/package.json'), 'utf8'))
   const hasTwoPools = existsSync(join(folder, 'node_modules/tidemark/docs/two-pools.md'))
   return { version, hasTwoPools, node, app, cli: join(folder, 'node_modules/.bin/tidemark') }

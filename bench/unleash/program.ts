@@ -43,7 +43,7 @@ export class Program {
     return message
   }
 
-  ask<T>(command: string): Promise<T> {
+  ask<T>(command: string | object): Promise<T> {
     this.#child.send(command)
     return this.nextMessage()
   }

@@ -30,14 +30,6 @@ export async function withServers<T>(work: (servers: Servers) => Promise<T>): Pr
   }
 }
 
-/** Runs `work` on the same servers, with a temporary copy of the application's database. Nobody may be connected to the original. */
-export async function withCopyOfDatabase<T>({ cluster }: Servers, name: string, work: (copy: Servers) => Promise<T>): Promise<T> {
-  await cluster.query('primary', `create database ${name} template unleash owner app`)
-  const result = await work(await serversOf(cluster, name))
-  await cluster.query('primary', `drop database ${name} with (force)`)
-  return result
-}
-
 async function serversOf(cluster: Cluster, database: string): Promise<Servers> {
   return { cluster, primary: await serverOf(cluster, 'primary', database), replica: await serverOf(cluster, REPLICA, database) }
 }

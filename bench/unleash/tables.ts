@@ -13,6 +13,9 @@ const COLUMNS: readonly Column[] = [
   ['Errors', row => count(row.errors)],
 ]
 
+const sessionsIn = (result: Result, phase: Phase) => currentRows(result, phase).find(({ mode }) => mode === 'sessions')!
+const roundsOf = (rounds: number) => (rounds === 1 ? 'one round' : `${rounds} rounds`)
+
 function tableOf(phase: Phase, rows: readonly Row[]): string {
   return table(
     [`With ${lagOf(LAGS_MS[phase])}`, ...COLUMNS.map(([title]) => title)],
@@ -20,22 +23,33 @@ function tableOf(phase: Phase, rows: readonly Row[]): string {
   )
 }
 
-/** The README's opening figure: the default mode at low lag. Writes that it missed in the spike count too. */
-export function savingSentence(result: Result): string {
-  const sessions = (phase: Phase) => currentRows(result, phase).find(({ mode }) => mode === 'sessions')!
-  const missed = PHASES.reduce((sum, phase) => sum + sessions(phase).missed, 0)
-  const saving = `cut the primary's CPU from 100 % to ${percent(sessions('low').primary.median)}`
-  const writes = missed === 0 ? 'and every user saw their own writes' : `but users missed ${missed} of their own writes`
+/**
+ * The README's sentence: what the default mode saves at low lag, and the `addedShare` of the main thread's CPU that it costs.
+ * Writes that it missed in the spike count too.
+ */
+export function savingSentence(result: Result, addedShare: number): string {
+  const missed = PHASES.reduce((sum, phase) => sum + sessionsIn(result, phase).missed, 0)
+
+  const saving = `cut the primary's CPU by ${percent(1 - sessionsIn(result, 'low').primary.median)}`
+  const price = `${percent(addedShare)} more CPU on the application's main thread`
+  const writes = missed === 0 ? '' : `, but users missed ${missed} of their own writes`
   return [
-    `We ran Unleash, an open source feature flag server, with one replica and ${lagOf(LAGS_MS.low)}.`,
-    `Tidemark's default mode, sessions, **[${saving}](#what-it-saves),** ${writes}.`,
+    `In [our benchmark](docs/performance.md) of Unleash, an open source feature flag server, Tidemark with one replica`,
+    `**${saving},** at the price of ${price}${writes}.`,
   ].join('\n')
+}
+
+/** The line under the chart. */
+export function savingRange(result: Result): string {
+  const { min, max } = sessionsIn(result, 'low').primary
+  const range = `${percent(1 - max)} to ${percent(1 - min)}`
+  return `The bars are the medians of ${roundsOf(result.rounds)}. At low lag, sessions saved ${range} of the primary's CPU.`
 }
 
 /** One table per lag, and the size of the run. */
 export function tables({ turns, unleash, rate, rounds, sizes }: Result): string {
   const method = [
-    `Unleash ${unleash} at ${rate} requests per second, in ${rounds === 1 ? 'one round' : `${rounds} rounds`}.`,
+    `Unleash ${unleash} at ${rate} requests per second, in ${roundsOf(rounds)}.`,
     `A turn warms up with ${count(sizes.warmUp)} requests, and measures ${count(sizes.low)} at low lag and ${count(sizes.spike)} in the spike.`,
   ]
   return [...PHASES.map(phase => tableOf(phase, rowsOf(turns, phase))), method.join('\n')].join('\n\n')

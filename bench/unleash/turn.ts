@@ -19,23 +19,27 @@ export interface Stage {
   readonly rate: number
 }
 
-/** Runs `work` on a new deployment at low lag, without the dead rows and dirty pages of earlier turns. */
+/** Runs `work` on a new deployment at low lag. */
 export async function withFreshStart<T>(
   { servers, accounts }: Stage,
   options: DeploymentOptions,
   work: (deployment: Deployment, mix: Mix) => Promise<T>,
 ): Promise<T> {
-  const { cluster, primary } = servers
+  await tidyUp(servers)
+  const flags = await flagStates(servers)
+  return withDeployment(servers, options, deployment => work(deployment, new Mix(deployment.port, accounts, flags)))
+}
+
+/** Returns to low lag, and removes the dead rows and dirty pages of earlier turns. */
+export async function tidyUp({ cluster, primary }: Servers): Promise<void> {
   await cluster.lag(REPLICA, LAGS_MS.low)
   for (const text of ['vacuum', 'checkpoint']) await queryOnce(primary.adminUrl, text)
   await cluster.caughtUp(undefined, PATIENTLY)
-
-  return withDeployment(servers, options, async deployment => work(deployment, await mixFor(servers, accounts, deployment)))
 }
 
-export async function mixFor({ primary }: Servers, accounts: Accounts, { port }: Deployment): Promise<Mix> {
+export async function flagStates({ primary }: Servers): Promise<Map<string, boolean>> {
   const flags = await queryOnce(primary.url, FLAG_STATES)
-  return new Mix(port, accounts, new Map(flags.map(row => [row.feature_name, row.enabled])))
+  return new Map(flags.map(row => [row.feature_name, row.enabled]))
 }
 
 export function takeTurn(stage: Stage, options: DeploymentOptions): Promise<Record<Phase, Sample>> {

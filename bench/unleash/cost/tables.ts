@@ -1,104 +1,95 @@
 /** Formats a result of `unleash-cost`. */
-import { count, percent, table, withRange } from '../../markdown.mjs'
+import { count, milliseconds, percent, ratio, table } from '../../markdown.mjs'
 import { lagOf } from '../../relief/tables.mjs'
-import { REQUESTS_PER_DECK } from '../mix.js'
-import { PLAIN, UNCHECKED } from '../modes.js'
+import { unsaturatedMs } from '../../saturation.mjs'
 import { LAGS_MS } from '../result.js'
-import { type Figure, type Result, type Row, rowsOf, sum } from './result.js'
+import { type MainThread, mainThreadOf, pollingOf, primaryShareOf, replicaShareOf, sum } from './figures.js'
+import { type Result, type RowName, rowLabel, type Series, type SharedSeries } from './result.js'
 
-type Column = readonly [title: string, cell: (row: Row) => string]
+type Column<S = Series> = readonly [title: string, cell: (own: S, all: readonly S[]) => string]
+type Filter = (name: RowName) => boolean
 
-const share = (figure: Figure) => `${withRange((value: number) => count(value * 100), figure.median, figure)} %`
-const whole = (figure: Figure | null) => (figure === null ? 'saturated' : withRange(count, figure.median, figure))
-const tenths = (value: number) => (Math.round(value * 10) / 10).toFixed(1)
+export const isCurrent: Filter = ({ baseline }) => baseline === undefined
 
-/** A difference can be negative, and a dash before a minus sign is hard to read. */
-function ms({ median, min, max }: Figure, unit = ''): string {
-  const range = min === max ? '' : ` (${tenths(min)} to ${tenths(max)})`
-  return `${tenths(median)}${unit}${range}`
+const withError = (figure: MainThread) => ratio(figure.ratio) + (figure.error ? ` ± ${ratio(figure.error)}` : '')
+const samplesOf = ({ moderate, full, alone }: Series) => [...moderate, ...full, alone]
+
+const ratioColumns = (rate: number): Column<SharedSeries>[] => [
+  [`At ${rate} requests/s`, (own, all) => withError(mainThreadOf(own, all, 'moderate'))],
+  ['At full speed', (own, all) => withError(mainThreadOf(own, all, 'full'))],
+]
+const MAIN_THREAD_MS: Column<SharedSeries> = [
+  'Main thread, ms',
+  (own, all) => milliseconds(mainThreadOf(own, all, 'moderate').msPerRequest),
+]
+const POLLING: Column<SharedSeries> = ['Polling, ms/s', (own, all) => milliseconds(pollingOf(own, all))]
+const PRIMARY_MS: Column = ['Primary, ms', ({ alone }) => milliseconds(alone.primaryMs)]
+const MEMORY: Column = ['Peak memory, MB', ({ alone }) => count(alone.peakMb)]
+const LATENCY: readonly Column[] = [
+  ['Median read, ms', ({ moderate }) => milliseconds(unsaturatedMs(moderate, 'readMs'))],
+  ['Median write, ms', ({ moderate }) => milliseconds(unsaturatedMs(moderate, 'writeMs'))],
+]
+const OUTCOMES: readonly Column[] = [
+  ['Replica reads', own => percent(replicaShareOf(own, 'moderate'))],
+  ['The same at full speed', own => percent(replicaShareOf(own, 'full'))],
+  ['Missed writes', own => count(sum(samplesOf(own).map(({ missed }) => missed)))],
+  ['Errors', own => count(sum(samplesOf(own).map(({ errors }) => errors.length)))],
+]
+const ALONE: readonly Column[] = [
+  ["Primary's CPU", (own, all) => percent(primaryShareOf(own, all))],
+  PRIMARY_MS,
+  ['Other threads, ms', ({ alone }) => milliseconds(alone.otherThreadsMs)],
+  MEMORY,
+]
+
+/** The README's price: the share that the default mode adds to the main thread's CPU. */
+export function addedShare({ series }: Result): number {
+  const sessions = series.find(each => each.mode === 'sessions' && isCurrent(each))!
+  return mainThreadOf(sessions, series, 'moderate').ratio - 1
 }
 
-const TRADE: readonly Column[] = [
-  ['The primary saves, ms', row => ms(row.primarySavesMs)],
-  ['The application pays, ms', row => ms(row.appPaysMs)],
-]
-const MAIN_THREAD: Column = ["Application's main thread, CPU", row => share(row.mainThreadCpu)]
-const CPU: readonly Column[] = [
-  ["Primary's CPU, ms per request", row => ms(row.primaryMs)],
-  ["Application's CPU, ms per request", row => ms(row.appMs)],
-  ["Primary's CPU", row => share(row.primaryCpu)],
-  ["Application's CPU", row => share(row.appCpu)],
-]
-const LATENCY_AND_MEMORY: readonly Column[] = [
-  ['Median read, ms', row => whole(row.readMs)],
-  ['Median write, ms', row => whole(row.writeMs)],
-  ['Peak memory, MB', row => whole(row.peakMb)],
-]
-const COUNTS: readonly Column[] = [
-  ['Reads on the primary', row => share(row.readsOnPrimary)],
-  ['Missed writes', row => count(row.missed)],
-  ['Errors', row => count(row.errors)],
-]
-
-const named = (rows: readonly Row[], label: string) => rows.find(row => row.label === label)!
-
-/** The README's summary of what the default mode costs. A saturated machine gives no latency. */
-export function costSentence({ series, machine, processes }: Result): string {
-  const rows = rowsOf(series)
-  const [plain, sessions] = [named(rows, PLAIN), named(rows, 'sessions')]
-  const { median, min, max } = sessions.mainThreadCpu
-  const cpu = [
-    `Per request, the primary saved ${ms(sessions.primarySavesMs, ' ms')} of CPU, and the application paid ${ms(sessions.appPaysMs, ' ms')}.`,
-    `Its main thread needed ${percent(median - 1)} more (${count((min - 1) * 100)} to ${percent(max - 1)}). These are the medians and ranges of ${processes} processes.`,
-  ].join('\n')
-  if (plain.readMs === null || sessions.readMs === null) return cpu
-
-  const [before, after] = [plain.readMs.median, sessions.readMs.median].map(count)
-  return `${cpu}\nA median GET took ${after} ms instead of ${before}, with the application and all servers sharing ${machine.cores} cores.`
+export function mainThreadTable(series: readonly SharedSeries[], rate: number, isShown?: Filter): string {
+  return tableOf("Main thread's CPU", series, [...ratioColumns(rate), MAIN_THREAD_MS, POLLING], isShown)
 }
 
 /** The summary of docs/performance.md. */
 export function costs(result: Result): string {
-  return [tableOf(result, [...TRADE, MAIN_THREAD, ...LATENCY_AND_MEMORY]), legend(result), twoPoolsSentence(result)].join('\n\n')
-}
-
-/** All columns, and the size of the run. */
-export function tables(result: Result): string {
-  const { series, unleash, rate, warmUp } = result
-  const samples = series.flatMap(each => each.samples)
-  const busy = sum(samples, sample => sample.busy) / samples.length
-  const requests = series[0]!.samples.length * REQUESTS_PER_DECK
-  const size = `Each process served ${count(requests)} requests after a warmup of ${count(warmUp)}.`
-
+  const { series, rate } = result
   return [
-    tableOf(result, [...TRADE, ...CPU, MAIN_THREAD]),
-    tableOf(result, [...LATENCY_AND_MEMORY, ...COUNTS]),
+    tableOf("Main thread's CPU", series, ratioColumns(rate), isCurrent),
+    tableOf(`At ${rate} requests/s`, series, [PRIMARY_MS, MAIN_THREAD_MS, ...LATENCY, MEMORY], isCurrent),
     legend(result),
-    twoPoolsSentence(result),
-    `Unleash ${unleash} at ${rate} requests per second. ${size}\nThe machine was ${percent(busy)} busy.`,
   ].join('\n\n')
 }
 
-function tableOf({ series }: Result, columns: readonly Column[]): string {
+/** All columns, and the size of the run. */
+export function tables(result: Result, isShown?: Filter): string {
+  const { series, unleash, rate, sizes } = result
+  const size = [
+    `Unleash ${unleash}. The shared process had ${series.length} variants, and each warmed up with ${count(sizes.warmUp)} requests.`,
+    `Each separate process served ${count(sizes.alone.requests)} requests after a warmup of ${count(sizes.alone.warmUp)}.`,
+  ]
+
+  return [
+    mainThreadTable(series, rate, isShown),
+    tableOf(`With ${lagOf(LAGS_MS.low)}`, series, [...LATENCY, ...OUTCOMES], isShown),
+    tableOf('In separate processes', series, ALONE, isShown),
+    legend(result),
+    size.join('\n'),
+  ].join('\n\n')
+}
+
+function tableOf<S extends RowName>(title: string, all: readonly S[], columns: readonly Column<S>[], isShown?: Filter): string {
   return table(
-    [`With ${lagOf(LAGS_MS.low)}`, ...columns.map(([title]) => title)],
-    rowsOf(series).map(row => [row.label, ...columns.map(([, cell]) => cell(row))]),
+    [title, ...columns.map(([heading]) => heading)],
+    all.filter(own => isShown?.(own) ?? true).map(own => [rowLabel(own), ...columns.map(([, cell]) => cell(own, all))]),
   )
 }
 
-function legend({ processes }: Result): string {
+function legend({ series }: Result): string {
+  const { moderate, full } = series[0]!
   return [
-    `Each figure is the median of ${processes === 1 ? 'one process' : `${processes} processes`}, with their range. What the primary saves and the application pays is CPU time`,
-    'per request, compared with the first row. The control repeats that row, so its difference is noise.',
-  ].join('\n')
-}
-
-/** A team with two pools already has the unchecked split, so that is what it compares with. */
-function twoPoolsSentence({ series }: Result): string {
-  const { primarySavesMs: saves, appPaysMs } = named(rowsOf(series, UNCHECKED), 'two pools')
-  const primaryPaysMs = { median: -saves.median, min: -saves.max, max: -saves.min }
-  return [
-    'If you already read from a replica, compare two pools with the unchecked row.',
-    `They add ${ms(primaryPaysMs)} ms of CPU per request on the primary, and ${ms(appPaysMs)} ms in the application.`,
+    `Ratios are relative to plain Knex and include polling, ± one standard error of ${moderate.length} rounds (${full.length} at full speed).`,
+    'The milliseconds of the primary and of threads are CPU time per request. The control repeats the first row, so its difference is noise.',
   ].join('\n')
 }

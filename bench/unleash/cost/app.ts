@@ -1,0 +1,115 @@
+/** Runs one Unleash whose statements and requests take the path of one variant at a time. */
+import { randomBytes } from 'node:crypto'
+import { createRequire } from 'node:module'
+import perfHooks from 'node:perf_hooks'
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { Express, RequestHandler } from 'express'
+import knex, { type Knex } from 'knex'
+import type { Tidemark } from 'tidemark/postgres'
+import { PLAIN } from '../modes.js'
+import type { Variant } from '../setup.js'
+import { ATTACH_OPTIONS, isRead, MIDDLEWARE_OPTIONS, poolSizeOf, readCountsOf, startUnleash } from '../start-unleash.js'
+import type { AppConfig, Command } from './protocol.js'
+
+interface Path {
+  readonly writer: Knex
+  /** The same as `writer`, except with two pools. */
+  readonly reader: Knex
+  readonly db?: Tidemark
+  readonly middleware?: RequestHandler
+}
+
+/** A query builder has a method, and a raw query has a text. */
+interface Builder {
+  readonly _method?: string
+  readonly sql?: string
+}
+
+const READ_METHODS = new Set<unknown>(['select', 'first', 'pluck'])
+/** Longer than a variant waits for its next turn, so that no turn pays for new connections. */
+const IDLE_TIMEOUT_MS = 600_000
+/** How long a variant goes on polling when it is no longer kept awake. */
+const IDLE_AFTER_MS = 2_000
+/** After a replica's problem, Tidemark goes on polling until the log line about it is due. */
+const REST_TIMEOUT_MS = 90_000
+
+const config: AppConfig = JSON.parse(process.argv[2]!)
+
+async function openPath({ mode, build }: Variant): Promise<Path> {
+  // Apart from the pool, these are the settings of Unleash's own Knex.
+  const pool = { min: 0, max: poolSizeOf(mode), idleTimeoutMillis: IDLE_TIMEOUT_MS }
+  const open = (connection: string) => knex({ client: 'pg', connection, pool, searchPath: 'public', asyncStackTraces: true })
+  const writer = open(config.primary)
+  const reader = mode === 'two pools' ? open(config.replica) : writer
+  if (mode === PLAIN) return { writer, reader }
+
+  const { resolve } = createRequire(build.app)
+  const { attach }: typeof import('tidemark/knex') = await import(resolve('tidemark/knex'))
+  const { readYourWrites }: typeof import('tidemark/express') = await import(resolve('tidemark/express'))
+  const db = await attach<Tidemark>(writer, {
+    ...ATTACH_OPTIONS,
+    ...(reader === writer ? { replicas: [config.replica] } : { readers: [reader] }),
+    ...(mode === 'commit wait' ? { guarantee: 'commit-wait' } : { secret: randomBytes(32).toString('hex') }),
+    // Databases with the same name would share their counts.
+    name: `unleash-${randomBytes(4).toString('hex')}`,
+    idleAfterMs: IDLE_AFTER_MS,
+  })
+  return { writer, reader, db, middleware: readYourWrites(db, MIDDLEWARE_OPTIONS) }
+}
+
+function redirect(app: Express, { client }: Knex): void {
+  const isForReader = ({ _method, sql }: Builder) => (sql === undefined ? READ_METHODS.has(_method) : isRead(sql))
+
+  app.use((req, res, next) => (current.middleware ? current.middleware(req, res, next) : next()))
+  client.runner = (builder: Builder) => (isForReader(builder) ? current.reader : current.writer).client.runner(builder)
+  client.transaction = (...args: unknown[]) => current.writer.client.transaction(...args)
+}
+
+/** Unleash's metrics sample the event loop 100 times per second, which costs an idle process as much as polling does. */
+function collectLoopSamplers(): { disable(): void }[] {
+  const samplers: { disable(): void }[] = []
+  const { monitorEventLoopDelay } = perfHooks
+  perfHooks.monitorEventLoopDelay = options => {
+    const sampler = monitorEventLoopDelay(options)
+    samplers.push(sampler)
+    return sampler
+  }
+  return samplers
+}
+
+async function onlyPoll(path: Path): Promise<void> {
+  unleash.stopJobs()
+  for (const sampler of loopSamplers) sampler.disable()
+  awake = [path]
+  await path.db?.wake()
+
+  const deadline = performance.now() + REST_TIMEOUT_MS
+  const isPolling = ({ db }: Path) => db?.status().some(({ ageMs }) => ageMs === 0)
+  while (paths.some(other => other !== path && isPolling(other))) {
+    if (performance.now() > deadline) throw new Error('a variant goes on polling although it gets no requests')
+    await sleep(100)
+  }
+}
+
+process.on('disconnect', () => process.exit())
+
+const paths: Path[] = []
+for (const variant of config.variants) paths.push(await openPath(variant))
+let current = paths[0]!
+
+// A variant that rested between its turns would have to reconnect in each of them.
+let awake = paths
+setInterval(() => {
+  for (const { db } of awake) void db?.wake()
+}, IDLE_AFTER_MS / 4)
+
+const loopSamplers = collectLoopSamplers()
+const unleash = await startUnleash({ url: config.primary, beforeRoutes: redirect })
+
+process.on('message', async (command: Command) => {
+  if (command.name === 'use') current = paths[command.variant]!
+  if (command.name === 'flush') await unleash.flush()
+  if (command.name === 'only poll') await onlyPoll(paths[command.variant]!)
+  process.send!(current.db === undefined ? { total: 0, onReplica: 0 } : readCountsOf(current.db))
+})
+process.send!(unleash.port)

@@ -1,0 +1,47 @@
+/** The process of app.ts, as the benchmark sees it. */
+import { dirname, join } from 'node:path'
+import { Mix } from '../mix.js'
+import type { ReadCounts } from '../modes.js'
+import type { Accounts } from '../prepare.js'
+import { Program } from '../program.js'
+import type { Servers } from '../servers.js'
+import type { Variant } from '../setup.js'
+import { flagStates, tidyUp } from '../turn.js'
+import type { AppConfig, Command } from './protocol.js'
+import type { Sizes } from './result.js'
+
+export interface Stage {
+  readonly servers: Servers
+  readonly accounts: Accounts
+  readonly sizes: Sizes
+  readonly rate: number
+  readonly progress: (text: string) => void
+}
+
+export interface Application {
+  readonly pid: number
+  /** Each variant has its own clients, so that it sees only its own cookies. */
+  readonly mixes: readonly Mix[]
+  ask(command: Command): Promise<ReadCounts>
+}
+
+/** Starts one process with all these variants, runs `work`, and ends the process. */
+export async function withApplication<T>(
+  { servers, accounts }: Stage,
+  variants: readonly Variant[],
+  work: (application: Application) => Promise<T>,
+): Promise<T> {
+  await tidyUp(servers)
+  const flags = await flagStates(servers)
+
+  const { build } = variants[0]!
+  const config: AppConfig = { primary: servers.primary.url, replica: servers.replica.url, variants }
+  const program = new Program(build.node, [join(dirname(build.app), 'cost/app.js'), JSON.stringify(config)])
+  try {
+    const port = await program.nextMessage<number>()
+    const mixes = variants.map(() => new Mix(port, accounts, flags))
+    return await work({ pid: program.pid, mixes, ask: command => program.ask(command) })
+  } finally {
+    await program.stop()
+  }
+}
