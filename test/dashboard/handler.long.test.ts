@@ -110,7 +110,7 @@ describe('what it serves', () => {
     }
   })
 
-  test('only what it takes', async () => {
+  test('a method that a route does not accept gets status 405', async () => {
     expect((await get('', { method: 'DELETE' })).status).toBe(405)
     expect((await get('events', { method: 'POST' })).status).toBe(405)
     expect((await get('explain')).status).toBe(405)

@@ -17,7 +17,7 @@ export type NoPrimaryReason =
   /** `witness` knows of a newer primary than `writers`. `newer`: that server, if it answers. */
   | { readonly kind: 'outdated'; readonly writers: readonly Claim[]; readonly witness: Node; readonly newer?: Claim | undefined }
   /**
-   * No evidence favours one of `writers`. `followed`: which of them the standbys follow (`untold`: no replica names its
+   * No evidence favours one of `writers`. `followed`: which of them the standbys follow (`unreported`: no replica names its
    * source).
    */
   | {

@@ -1,5 +1,5 @@
 /**
- * Names the present *incarnation* (in Lua, `life`) of a Redis server: a time in which it has been the primary without a break,
+ * Names the present *incarnation* of a Redis server: a time in which it has been the primary without a break,
  * and has kept every write. Redis replicates and saves after it has acknowledged a write. So data of an earlier
  * incarnation may lack their newest changes.
  *
@@ -14,14 +14,14 @@
  *
  * 1. Redis keeps a number in the encoding `int`. An empty `APPEND` changes that to `raw`, and is not replicated.
  * 2. Every copy has the encoding `int` again: on a replica, after a restart, and after a full resynchronisation.
- * 3. So only the original is `raw`. A server without the original begins a new life, and replicates the new name. That
- *    ends the life of a former primary which follows it.
+ * 3. So only the original is `raw`. A server without the original begins a new incarnation, and replicates the new name. That
+ *    ends the incarnation of a former primary which follows it.
  *
  * The witness misses one case: a former primary is promoted again, and has received no write of its successor. To the
  * witness that is a replaced primary which still accepts writes.
  */
 
-/** The Lua functions `present_life(witness)` and `is_present_life(name, witness)`. `witness` is the name of a key. */
+/** The Lua functions `present_incarnation(witness)` and `is_present_incarnation(name, witness)`. `witness` is the name of a key. */
 export const INCARNATION = `
 local function info(section)
   if redis.acl_check_cmd and not redis.acl_check_cmd('INFO', section) then return '' end
@@ -37,7 +37,7 @@ local function is_original(witness)
   return encoding == 'raw'
 end
 
-local function witnessed_life(witness)
+local function witnessed_incarnation(witness)
   if not is_original(witness) then
     local time = redis.call('TIME')
     redis.call('SET', witness, time[1] .. string.format('%06d', tonumber(time[2])))
@@ -55,17 +55,17 @@ local function witnessed_life(witness)
   return redis.call('GET', witness)
 end
 
-local function present_life(witness)
+local function present_incarnation(witness)
   local run_id = string.match(info('server'), 'run_id:(%x+)')
   local replication = run_id and info('replication') or ''
   local replication_id = string.match(replication, 'master_replid:(%x+)')
-  if not replication_id then return witnessed_life(witness) end
+  if not replication_id then return witnessed_incarnation(witness) end
   return run_id .. ':' .. replication_id, run_id, replication
 end
 
-local function is_present_life(name, witness)
-  local life, run_id, replication = present_life(witness)
-  if name ~= run_id then return name == life end
+local function is_present_incarnation(name, witness)
+  local incarnation, run_id, replication = present_incarnation(witness)
+  if name ~= run_id then return name == incarnation end
   -- A promotion leaves the former replication id behind. Redis forgets that after an hour without replicas.
   local was_promoted = string.find(replication, 'master_replid2:0*[1-9a-f]')
   return not was_promoted and not string.find(info('stats'), 'total_net_repl_input_bytes:[1-9]')

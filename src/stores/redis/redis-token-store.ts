@@ -95,6 +95,7 @@ function storeOn(run: RunScript, options: RedisTokenStoreOptions): RedisStore {
   const { prefix = 'tidemark:', maxUsers = 1_000_000, retainMs = DEFAULT_RETAIN_MS } = options
   const ttl = String(Math.min(Math.max(Math.ceil(retainMs), MIN_TTL_MS), Number.MAX_SAFE_INTEGER))
   const touched = `{${prefix}}touched`
+  // The witness of `incarnation.ts`. All releases must use the same key.
   const witness = `{${prefix}}life`
   const keyOf = (member: string) => `{${prefix}}user:${member}`
   /** How many of the oldest users the last calls of `expire` had to keep. The next call begins behind them. */

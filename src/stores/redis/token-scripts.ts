@@ -8,7 +8,7 @@
 import { INCARNATION } from './incarnation.js'
 import { script } from './redis-client.js'
 
-/** The first character of each field that holds a position. The only other field, `@`, names a life of Redis. */
+/** The first character of each field that holds a position. The only other field, `@`, names an incarnation of Redis. */
 export const FIELD = '='
 
 /** The Lua function for the time in microseconds. Doubles hold it exactly until the year 2255, as scores of a set. */
@@ -27,10 +27,10 @@ end
  * number of settled entries, the settled entries, the position's entries, the TTL in milliseconds. Each entry is a field and
  * an offset. A user who may not run `PEXPIRE` still stores positions: {@link CHECK} reports that.
  *
- * Only a new position makes a hash of an earlier life count again. Removing entries does not replace what Redis lost.
+ * Only a new position makes a hash of an earlier incarnation count again. Removing entries does not replace what Redis lost.
  */
 export const RAISE = script(`${INCARNATION}${NOW}
-local life = present_life(KEYS[3])
+local incarnation = present_incarnation(KEYS[3])
 local ttl = table.remove(ARGV)
 local settled = tonumber(ARGV[2])
 for i = 3, 2 + 2 * settled, 2 do
@@ -41,7 +41,7 @@ for i = 3 + 2 * settled, #ARGV, 2 do
   local kept = redis.call('HGET', KEYS[1], ARGV[i])
   if not kept or kept < ARGV[i + 1] then redis.call('HSET', KEYS[1], ARGV[i], ARGV[i + 1]) end
 end
-if #ARGV > 2 + 2 * settled then redis.call('HSET', KEYS[1], '@', life) end
+if #ARGV > 2 + 2 * settled then redis.call('HSET', KEYS[1], '@', incarnation) end
 if redis.call('HLEN', KEYS[1]) > 1 then
   redis.call('ZADD', KEYS[2], now(), ARGV[1])
   redis.pcall('PEXPIRE', KEYS[1], ttl)
@@ -54,7 +54,7 @@ return 0
 `)
 
 /**
- * Returns the fields and values of a user's hash. Returns nothing when it is from another life of Redis, because
+ * Returns the fields and values of a user's hash. Returns nothing when it is from another incarnation of Redis, because
  * newer positions may have been lost.
  *
  * KEYS: the user's hash, the witness of `incarnation.ts`.
@@ -65,7 +65,7 @@ return 0
  */
 export const GET = script(`${INCARNATION}
 local written_in = redis.call('HGET', KEYS[1], '@')
-if not written_in or not is_present_life(written_in, KEYS[2]) then return {} end
+if not written_in or not is_present_incarnation(written_in, KEYS[2]) then return {} end
 redis.call('HSETNX', KEYS[1], '@', '')
 return redis.call('HGETALL', KEYS[1])
 `)
@@ -169,6 +169,6 @@ for _, command in ipairs(commands) do
   if type(answer) == 'table' and answer.err then table.insert(refused, {command[1], answer.err}) end
 end
 redis.pcall('DEL', key)
-if #refused == 0 then present_life(KEYS[2]) end
+if #refused == 0 then present_incarnation(KEYS[2]) end
 return refused
 `)
