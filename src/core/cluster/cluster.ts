@@ -10,7 +10,8 @@
  *
  * 1. A read needs LSN 500. The only replica was last seen at 480, so the read waits in the waiting room.
  * 2. The monitor sends the replica a position query (a *poll*). The answer is LSN 510.
- * 3. {@link Cluster.observe} updates the `Node`, checks that it may serve, and chooses the primary anew.
+ * 3. {@link Cluster.observe} updates the `Node`, and checks that it may serve. If more than its position had changed, it
+ *    would also choose the primary anew (`failover/standing-choice.ts`).
  * 4. The waiting room hears of the change, and the read is routed again.
  *
  * **Order of reading.**
@@ -29,6 +30,7 @@ import type { Choice } from '../failover/choice.js'
 import { type Claim, FIRST_TIMELINE_ID, isFromBeforePromotion, type KnownBefore } from '../failover/claim.js'
 import { divergedStandbyProblem } from '../failover/diverged-standby.js'
 import { declaredAddressOf, duplicateProblemOf, resolveDuplicates } from '../failover/duplicate-nodes.js'
+import { isRepetition, standingClaim } from '../failover/standing-choice.js'
 import { Succession } from '../failover/succession.js'
 import { SystemCheck } from '../failover/system-check.js'
 import { whyNoPrimary, whyRefused } from '../failover/why-refused.js'
@@ -115,22 +117,30 @@ export class Cluster extends ClusterPositions {
     if (node.hasMovedFrom(seen)) return
     if (isFromBeforePromotion(seen, this.#succession.claims.of(node))) return
 
+    const standing = this.#standingClaim(node, seen)
     const { observedAt: at, applied, lineage, incarnation, role } = node
     const before: KnownBefore = { at, applied, lineage, incarnation, role }
     this.#recordContact(node, seen)
     this.#recordSystem(node, seen)
 
     const isSameIncarnation = before.incarnation === seen.incarnation && node.role === seen.role
-    this.#recordIdentity(node, seen, isSameIncarnation)
+    if (standing === undefined) this.#recordIdentity(node, seen, isSameIncarnation)
     this.#recordPosition(node, seen, isSameIncarnation)
 
     this.#checkUsable(node, seen, before)
-    this.#choose()
+    if (standing === undefined) this.#choose()
+    else this.#follow(standing)
 
     const isSameLog = before.lineage === node.lineage && node.lineage === this.lineage
     if (node.role === 'replica' && isSameIncarnation && isSameLog) learnLag(node, this.log, before, seen.sentAt)
     this.noteServer(node, seen)
     this.changed(node)
+  }
+
+  /** The primary's claim, if this answer cannot change the choice. A rival that was removed counts until the next choice. */
+  #standingClaim(node: Node, seen: Observation): Claim | undefined {
+    if (this.#isEntering || this.rivalTimelines.isWriting || !isRepetition(node, seen)) return undefined
+    return standingClaim(this.#succession)
   }
 
   #recordContact(node: Node, seen: Observation): void {
@@ -440,10 +450,9 @@ export class Cluster extends ClusterPositions {
     const choice = this.#succession.decide()
     const chosen = choice.action === 'use' ? choice.claim : undefined
     this.dispute = choice.action === 'refuse' ? whyNoPrimary(choice.refusal) : undefined
-    if (chosen !== undefined) this.#accept(chosen)
     // While the chosen server's timeline gets its new number, the old primary gets no writes: the chosen one would lack them.
-    else if (choice.action !== 'keep') this.primary = undefined
-    if (this.term !== undefined) this.#compareReplicas(this.numbering!)
+    if (chosen === undefined && choice.action !== 'keep') this.primary = undefined
+    this.#follow(chosen)
     this.rivalTimelines.enter(chosen, this.nodes, node => this.#succession.claims.of(node))
     for (const { stray, primary } of this.#succession.takeStrays()) {
       publish('tidemark:stray', () => ({ db: this.name, node: stray.node.id, primary: primary.id, lineage: stray.lineage }))
@@ -454,6 +463,12 @@ export class Cluster extends ClusterPositions {
       if (claim === undefined || !node.reachable) continue
       this.setProblem(node, claim === chosen ? undefined : { reason: whyRefused(claim, choice, this.#succession) })
     }
+  }
+
+  /** Takes in the chosen server's last answer, and compares the replicas' GTID sets with it. Every answer needs this. */
+  #follow(chosen: Claim | undefined): void {
+    if (chosen !== undefined) this.#accept(chosen)
+    if (this.term !== undefined) this.#compareReplicas(this.numbering!)
   }
 
   /** Makes this server the primary. */

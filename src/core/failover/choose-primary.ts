@@ -32,6 +32,7 @@
  * 1. This file, from {@link choosePrimary} down. Its input is `evidence.ts`, and its result `choice.ts`.
  * 2. `claim.ts` and `claims.ts`: the servers that take writes. `gtid-claims.ts` lets the same rules work without timelines.
  * 3. `succession.ts` keeps the evidence, and applies the choice. `why-refused.ts` explains it to the operator.
+ *    `standing-choice.ts` skips the rules for an answer that cannot matter. Check its argument when a rule gets a new input.
  * 4. Four checks keep a node out of use: `system-check.ts`, `duplicate-nodes.ts`, `diverged-standby.ts` and
  *    `rival-timelines.ts`.
  *

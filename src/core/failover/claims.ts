@@ -42,6 +42,11 @@ export class Claims {
     return [...this.#byNode.values()]
   }
 
+  /** Whether `claim` is the only one. */
+  isSole(claim: Claim | undefined): boolean {
+    return claim !== undefined && this.#byNode.size === 1 && this.#byNode.get(claim.node) === claim
+  }
+
   of(node: Node): Claim | undefined {
     return this.#byNode.get(node)
   }

@@ -57,6 +57,7 @@ export class Succession implements Evidence {
   get isOpen(): boolean {
     const { choice } = this
     if (choice.action === 'renumber') return true
+    if (this.claims.isSole(this.inUse)) return false
     // No answer of the primary in use decides between two equals.
     if (this.appointed !== undefined || (choice.action === 'refuse' && choice.refusal.kind === 'split-brain')) return false
     return this.claims.all.some(claim => isCandidate(claim, this) && isLive(claim))

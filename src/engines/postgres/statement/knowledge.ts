@@ -79,6 +79,8 @@ export class Knowledge {
   changesBeforeUnchecked = 0
   /** The server, its snapshot and the number of names, from just before the last fingerprint that matched. */
   #matchedAt: string | undefined
+  /** The fingerprint's query. A catalog's names only grow, so their number identifies them. */
+  #query: { readonly size: number; readonly select: string } | undefined
 
   get isAllChecked(): boolean {
     return this.checked.size === this.catalog.names.size
@@ -112,7 +114,9 @@ export class Knowledge {
   ): Promise<boolean> {
     const { sum, objects, catalog } = this
     const { size } = catalog.names
-    const select = fingerprintSelect(catalog.names)
+    if (this.#query?.size !== size) this.#query = { size, select: fingerprintSelect(catalog.names) }
+    const { select } = this.#query
+
     const [{ snapshot } = {}] = isAfterDdl
       ? []
       : await queryPastPooler<{ snapshot?: string }>(source, SNAPSHOT_QUERY, 'tidemark_snapshot')
