@@ -31,6 +31,11 @@ export class OwnConnections {
     this.#create = create
   }
 
+  /** A connection that is free now, and so needs no wait with a time limit. */
+  take(purpose: Purpose): Lease | undefined {
+    return this.#isClosed ? undefined : this.#pools.get(purpose)?.pool.take()
+  }
+
   async acquired(purpose: Purpose, signal?: AbortSignal): Promise<Lease> {
     if (this.#isClosed) throw new Error('Pool is closed.')
     const { pool, options } = this.#pools.get(purpose) ?? this.#add(purpose)
@@ -58,6 +63,9 @@ export class OwnConnections {
 
   /** Runs `work` on a connection for this purpose. Rejects after `timeoutMs`. */
   run<T>(purpose: Purpose, timeoutMs: number, work: (lease: Lease) => Promise<T>): Promise<T> {
+    const free = this.take(purpose)
+    if (free !== undefined) return useLease(this.#clock, free, timeoutMs, work)
+
     return onLease(this.#clock, signal => this.acquired(purpose, signal), timeoutMs, timeoutMs, work)
   }
 
@@ -116,8 +124,13 @@ export async function onLease<T>(
   }
   // If the connection has come after the limit, this process has stood still.
   const leftMs = Math.ceil(until - clock.now())
-  const done = await settleWithin(clock, leftMs > 0 ? leftMs : timeoutMs, () => work(got.value), { skipsStandstill: true })
-  got.value.release('cause' in done)
+  return await useLease(clock, got.value, leftMs > 0 ? leftMs : timeoutMs, work)
+}
+
+/** Waits `timeoutMs` for `work`, and gives the lease back. After a failure, its connection is closed. */
+export async function useLease<T>(clock: Clock, lease: Lease, timeoutMs: number, work: (lease: Lease) => Promise<T>): Promise<T> {
+  const done = await settleWithin(clock, timeoutMs, () => work(lease), { skipsStandstill: true })
+  lease.release('cause' in done)
   if ('cause' in done) throw done.cause
   return done.value
 }

@@ -29,11 +29,13 @@ function ignoresOnlyServerTables(rule: string, tables: string): boolean {
 /** The filters in rows of `SHOW REPLICA STATUS` or `SHOW BINARY LOG STATUS` that may concern the application. */
 export function filtersIn(rows: readonly Row[]): Filter[] {
   const rulesIn = (row: Row) =>
-    Object.entries(row).filter(([name, value]) => value && RULE.test(name) && !ignoresOnlyServerTables(name, value))
+    Object.keys(row)
+      .filter(name => row[name] && RULE.test(name) && !ignoresOnlyServerTables(name, row[name]))
+      .map(name => [name.toLowerCase(), row[name]])
   return rows
     .map(rulesIn)
     .filter(rules => rules.length > 0)
-    .map(rules => Object.fromEntries(rules.map(([name, value]) => [name.toLowerCase(), value!])))
+    .map(rules => Object.fromEntries(rules))
 }
 
 /** The filter of the server's binary log. `undefined`: the user may not ask. `isRefusal`: whether an error comes from the server. */
