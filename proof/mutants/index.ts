@@ -7,6 +7,7 @@ import type { SourceMutant } from './mutant.js'
 import { NEXT_PAGE_MUTANTS } from './next-page.js'
 import { ORM_HOOK_MUTANTS } from './orm-hooks.js'
 import { PLANNER_MUTANTS } from './planner.js'
+import { POLL_MUTANTS } from './polls.js'
 import { PROXY_MUTANTS } from './proxy.js'
 import { READERS_MUTANTS } from './readers.js'
 import { REQUEST_MUTANTS } from './requests.js'
@@ -26,6 +27,7 @@ export const MUTANTS: readonly SourceMutant[] = [
   ...NEXT_PAGE_MUTANTS,
   ...ORM_HOOK_MUTANTS,
   ...PLANNER_MUTANTS,
+  ...POLL_MUTANTS,
   ...PROXY_MUTANTS,
   ...READERS_MUTANTS,
   ...REQUEST_MUTANTS,

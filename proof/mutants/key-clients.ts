@@ -20,6 +20,15 @@ export const KEY_CLIENT_MUTANTS: readonly SourceMutant[] = [
   ]),
   ...mutantsOf('src/core/session/session-store.ts', [
     [
+      'late-lookup-raises-entry',
+      'ToStore = position === undefined',
+      'ToStore = true',
+      [
+        'src/core/session/session.test.ts',
+        'with a token store a lookup that is late leaves the stored position as it is, and so does the next one, which is skipped',
+      ],
+    ],
+    [
       'key-client-trusts-failed-store',
       'else this.#causal.doubt()\n  }\n\n  /** Stores the position',
       '}\n\n  /** Stores the position',

@@ -19,6 +19,16 @@ const queued = (name: string) => ['src/core/routing/replica-queue.test.ts', name
 const LONG_SILENCE = silent('a long silence gives the marked fallback, while db.pool and an author keep waiting')
 
 export const TWO_POOLS_MUTANTS: readonly SourceMutant[] = [
+  ...mutantsOf('src/engines/sql/send/replica-pool.ts', [
+    [
+      'lag-check-follows-session',
+      '!hasThem &&',
+      'false &&',
+      rule(
+        "the replica pool, like a plain pool on PostgreSQL's replica answers a lag check from there for a client that is pinned to the primary",
+      ),
+    ],
+  ]),
   ...mutantsOf('src/engines/sql/options/pool-options.ts', [
     ['read-pool-weakens-latest', ' && options.guarantee === undefined', '', rule('the replica pool never weakens latest')],
     [

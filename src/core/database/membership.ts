@@ -23,10 +23,13 @@ export interface MembershipContext<S extends NodeSpec, N extends EngineNode> {
 }
 
 export class Membership<S extends NodeSpec, N extends EngineNode> {
+  /** The engine's access to each member, in the cluster's order. A change replaces the list, so a caller's loop may change members. */
+  nodes: readonly N[]
   readonly #context: MembershipContext<S, N>
 
   constructor(context: MembershipContext<S, N>) {
     this.#context = context
+    this.nodes = [...context.byNode.values()]
   }
 
   /** The minimum number of servers, including the primary, that have applied a write when it is acknowledged. */
@@ -55,7 +58,9 @@ export class Membership<S extends NodeSpec, N extends EngineNode> {
     const node = cluster.add(spec)
     try {
       checkQuorums(ladder, writePolicy, cluster, acknowledged)
-      byNode.set(node, engine.connect(spec, cluster))
+      const target = engine.connect(spec, cluster)
+      byNode.set(node, target)
+      this.nodes = [...this.nodes, target]
     } catch (error) {
       cluster.remove(node)
       throw error
@@ -110,6 +115,8 @@ export class Membership<S extends NodeSpec, N extends EngineNode> {
 
   async #drop(node: Node): Promise<void> {
     const { cluster, monitor, byNode } = this.#context
+    // First, because the cluster's listeners read the list.
+    this.nodes = this.nodes.filter(target => target !== byNode.get(node))
     cluster.remove(node)
     monitor.remove(node)
     await byNode.get(node)!.close()

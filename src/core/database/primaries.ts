@@ -41,7 +41,7 @@ export class Primaries {
         this.#warn(`${primary.id} leads to a new system (${system}, after ${this.#system}), which is used from now on`)
       this.#system = system
     }
-    if (primary !== undefined) this.#disputes.clear()
+    if (primary !== undefined && this.#disputes.size > 0) this.#disputes.clear()
     // While the servers are still being asked, there is nothing to tell yet.
     if (dispute !== undefined && !isContested && !this.#disputes.has(dispute)) {
       this.#disputes.add(dispute)
@@ -62,10 +62,15 @@ export class Primaries {
     // A node that comes and goes is told of once.
     if (!node.reachable) return false
     const line = refusalOf(node, this.#cluster)
+    if (line === undefined) {
+      this.#logged.delete(node)
+      return false
+    }
+
     const logged = this.#logged.get(node) ?? new Set()
-    if (line === undefined) this.#logged.delete(node)
-    else this.#logged.set(node, new Set([...logged, line]))
-    return line !== undefined && !logged.has(line)
+    if (logged.has(line)) return false
+    this.#logged.set(node, logged.add(line))
+    return true
   }
 }
 

@@ -13,7 +13,8 @@
  *
  * {@link standingClaim} excludes both, by the present state. What remains is each node's role, health, timeline, record and
  * decision. An answer that changes one of them is no {@link isRepetition}, and a missed poll, an appointment and the end of a
- * rest always run the rules. So they have run on the present facts, and would give the same result again.
+ * rest always run the rules. So they have run on the present facts, and would give the same result again. A standby
+ * that was removed or has gone out of use since then only takes a possible witness away, and there was none.
  */
 import type { Node } from '../node/node.js'
 import { lineageOf, type Observation } from '../position/timeline.js'

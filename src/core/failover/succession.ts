@@ -105,7 +105,7 @@ export class Succession implements Evidence {
    * later. So the decision against a stray waits until all standbys have answered.
    */
   answered(sentAt: number): void {
-    if (this.hasRested) return
+    if (this.hasRested || (this.claims.isSole(this.inUse) && !this.inUse?.isToOutbid)) return
     const hasReason = (claim: Claim) => isOperatorsChoice(claim, this) || isFollowed(claim, this.nodes)
     const isNew = (claim: Claim) => isNewer(claim, this) && !isPromotedInDowntime(claim, this) && claim.since <= sentAt
     for (const claim of this.claims.all) if (isNew(claim) && !hasReason(claim)) this.#noteStray(claim)

@@ -38,11 +38,19 @@ export class KnownServers {
   /** Takes in an answer, unless that server has given a later one. Without `progress`, its backlog stays as it was. */
   note(seen: Observation, progress: readonly Progress[] | undefined): void {
     const { incarnation, role, sentAt } = seen
-    const server = this.get(incarnation) ?? { role, polledAt: sentAt, backlog: new Backlog() }
+    const known = this.get(incarnation)
+    const server = known ?? { role, polledAt: sentAt, backlog: new Backlog() }
     if (sentAt < server.polledAt) return
     server.role = role
     server.polledAt = sentAt
     if (progress !== undefined) server.backlog.note(seen, progress)
+
+    // As at every address that is not balanced, there is no other server to compare.
+    if (known !== undefined && this.#byIncarnation.size === 1) {
+      this.behindMs = role === 'replica' ? server.backlog.ageMs : 0
+      return
+    }
+
     this.#byIncarnation.set(incarnation, server)
     const ages = this.present(sentAt).flatMap(each => (each.role === 'replica' ? each.backlog.ageMs : []))
     this.behindMs = ages.length === 0 ? 0 : Math.min(...ages)

@@ -8,17 +8,15 @@ export type Unsubscribe = () => void
 export class NodeList {
   /** The cluster's name in events, which distinguishes the clusters of one process. */
   readonly name: string
+  /** Always the same array. It changes as nodes join and leave. */
+  readonly nodes: readonly Node[]
   readonly #nodes: Node[]
   readonly #listeners = new Set<(node: Node) => void>()
 
   constructor(name: string, nodes: readonly NodeConfig[]) {
     this.name = name
     this.#nodes = nodes.map(config => new Node(config))
-  }
-
-  /** Always the same array. It changes as nodes join and leave. */
-  get nodes(): readonly Node[] {
-    return this.#nodes
+    this.nodes = this.#nodes
   }
 
   node(id: string): Node {

@@ -27,7 +27,8 @@ export interface NodeViews {
  */
 export function differenceOf(views: NodeViews, ofPrimary: NodeViews, takesWrites: boolean): string | undefined {
   const kind = views.application && ofPrimary.application ? 'application' : 'monitor'
-  const [own, other] = [views[kind], ofPrimary[kind]]
+  const own = views[kind]
+  const other = ofPrimary[kind]
   if (own === undefined || other === undefined) return undefined
   if (own.database !== other.database) {
     return `its connections open the database "${own.database}", and the primary's "${other.database}". Give both the same database`

@@ -18,30 +18,35 @@ export interface LimitOptions {
 }
 
 /** Runs `work` and waits for at most `timeoutMs`. Does not end `work`. Never rejects: an error or a time-out becomes `cause`. */
-export async function settleWithin<T>(
+export function settleWithin<T>(
   clock: Clock,
   timeoutMs: number,
   work: () => Promise<T>,
   { keepAlive = true, skipsStandstill = false, signal, lateError }: LimitOptions = {},
 ): Promise<Settled<T>> {
-  let giveUp: (reason: unknown) => void
-  const givenUp = new Promise<never>((_, reject) => {
-    giveUp = reject
+  return new Promise(resolve => {
+    const end = (settled: Settled<T>) => {
+      timer.cancel()
+      signal?.removeEventListener('abort', onAbort)
+      resolve(settled)
+    }
+    const fail = (cause: unknown) => end({ cause })
+    // One microtask later, so that work which has ended already keeps its result.
+    const giveUp = (reason: unknown) => void Promise.reject(reason).catch(fail)
+    const onLate = () => giveUp(lateError?.() ?? new Error(`no answer within ${timeoutMs} ms`))
+    const onAbort = () => giveUp(signal?.reason)
+
+    const timer = skipsStandstill
+      ? setDeadline(clock, onLate, timeoutMs, { keepAlive })
+      : clock.setTimer(onLate, timeoutMs, { keepAlive })
+    signal?.addEventListener('abort', onAbort)
+
+    try {
+      Promise.resolve(work()).then(value => end({ value }), fail)
+    } catch (cause) {
+      fail(cause)
+    }
   })
-  const onLate = () => giveUp(lateError?.() ?? new Error(`no answer within ${timeoutMs} ms`))
-  const onAbort = () => giveUp(signal?.reason)
-  const timer = skipsStandstill
-    ? setDeadline(clock, onLate, timeoutMs, { keepAlive })
-    : clock.setTimer(onLate, timeoutMs, { keepAlive })
-  signal?.addEventListener('abort', onAbort)
-  try {
-    return { value: await Promise.race([work(), givenUp]) }
-  } catch (cause) {
-    return { cause }
-  } finally {
-    timer.cancel()
-    signal?.removeEventListener('abort', onAbort)
-  }
 }
 
 /** As {@link settleWithin}, but resolves to the value and rejects with the cause. */

@@ -29,6 +29,20 @@ async function opened(
 
 const physical = (simulation: Simulation) => new SimulatedCluster(simulation)
 
+test('the list of nodes is replaced when a node leaves or joins', async () => {
+  const { db, during } = await opened(physical)
+  const lists = [db.core.nodes]
+  expect(db.core.nodes).toBe(lists[0])
+
+  await during(() => db.removeNode('b'))
+  lists.push(db.core.nodes)
+  await during(() => db.addNode({ id: 'b' }))
+  lists.push(db.core.nodes)
+
+  expect(lists.map(list => list.map(({ spec }) => spec.id).join())).toEqual(['a,b,c', 'a,c', 'a,c,b'])
+  await during(() => db.close())
+})
+
 describe('a session', () => {
   test('that reads again and again after a write spares the primary as soon as a replica has it', async () => {
     const { db, during } = await opened(physical)

@@ -80,7 +80,9 @@ export function newestDecision(stored: string): number {
 const renumberedIds = new RecentMap<string, number>(1_000)
 
 /** Remembers the new numbers of timelines in the column `stored`. */
-export function learnRenumberedIds(incarnation: string, stored = ''): void {
+export function learnRenumberedIds(incarnation: string, stored?: string): void {
+  if (stored === undefined) return
+
   for (const timelineId of parseStored(stored).all.renumberedIds) {
     const key = `${incarnation}/${Math.floor(timelineId)}`
     renumberedIds.set(key, Math.max(timelineId, renumberedIds.get(key) ?? 0))
@@ -89,5 +91,6 @@ export function learnRenumberedIds(incarnation: string, stored = ''): void {
 
 /** Returns the number of a timeline: the new one if Tidemark has renumbered it (2.001 in place of 2). */
 export function timelineIdOf(incarnation: string, timeline: number): number {
+  if (renumberedIds.size === 0) return timeline
   return renumberedIds.get(`${incarnation}/${timeline}`) ?? timeline
 }

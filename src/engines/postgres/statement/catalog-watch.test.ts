@@ -19,11 +19,12 @@ function watchWith(takesMs: number) {
   const clock = new VirtualClock()
   const cluster = newCluster([])
   cluster.observe(cluster.node('p'), answer('primary', 100, 0))
-  const server = { lookUps: 0, answers: true, snapshot: '1:1:', fingerprints: 0, timesOut: '' }
+  const server = { lookUps: 0, answers: true, snapshot: '1:1:', fingerprints: 0, lastFingerprint: '', timesOut: '' }
   const lines: string[] = []
   const query = async (text: string, where = 'on its own') => {
     if (!text.includes('hashtext')) return text === SNAPSHOT_QUERY ? [{ snapshot: server.snapshot }] : []
     server.fingerprints++
+    server.lastFingerprint = text
     if ([where, 'everywhere'].includes(server.timesOut)) throw Object.assign(new Error('statement timeout'), { code: '57014' })
     return [{ sum: '0', objects: 0 }]
   }
@@ -78,6 +79,15 @@ test('the fingerprint is queried only after a transaction has ended, or for new 
   expect([await queriesOfCheck(), await queriesOfCheck()]).toEqual([1, 0])
   await learn('second')
   expect([await queriesOfCheck(), await queriesOfCheck()]).toEqual([1, 0])
+})
+
+test('a check covers the names that were learned since the previous one', async () => {
+  const { server, watch, learn } = watchWith(10)
+  for (const name of ['first', 'second']) {
+    await learn(name)
+    await watch.check()
+  }
+  expect(server.lastFingerprint).toMatch(/'first'.*'second'/)
 })
 
 test('DDL causes no check until a read needs one', async () => {

@@ -77,7 +77,7 @@ export class CatalogWatch {
     options.cluster.onChange(node => {
       if (node === this.#learning?.from.node && !node.reachable)
         this.#learning.stop.abort(new Error('its server does not respond'))
-      if (node === this.#sources()[0]?.node) this.#checkIfDue(options.clock.now())
+      if (this.#isDue(options.clock.now()) && node === this.#sources()[0]?.node) void this.check()
     })
   }
 
@@ -91,7 +91,7 @@ export class CatalogWatch {
     const { isOutdated, checked, changesSeen } = this.#known
     if (now - checked.at < this.#everyMs && changesSeen === this.#changes) return !isOutdated
 
-    this.#checkIfDue(now - GRACE_MS / 2)
+    if (this.#isDue(now - GRACE_MS / 2)) void this.check()
     return !isOutdated && changesSeen === this.#changes && now - checked.at < this.#countsForMs
   }
 
@@ -160,8 +160,8 @@ export class CatalogWatch {
     return usable.sort((a, b) => Number(b.node === primary) - Number(a.node === primary))
   }
 
-  #checkIfDue(now: number): void {
-    if (now - this.#queriedAt >= this.#everyMs) void this.check()
+  #isDue(now: number): boolean {
+    return now - this.#queriedAt >= this.#everyMs
   }
 
   async #check(): Promise<void> {
