@@ -10,6 +10,7 @@ import type { Node } from '../../core/node/node.js'
 import type { PoolKind } from './dialect.js'
 import type { SqlNodeSpec } from './node-specs.js'
 import type { PoolSide } from './options/query-options.js'
+import { sideOfNode } from './options/side-of-node.js'
 import { OpenWork } from './send/open-work.js'
 import { checkLogins, type Login } from './send/refusals.js'
 
@@ -90,10 +91,4 @@ export class TwoPools {
       else target.replaceConnections()
     }
   }
-}
-
-/** The pool that emits the events of a node's connections, and counts them. */
-export function sideOfNode({ node }: Pick<SharedNode, 'node'>): PoolSide {
-  const isPrimary = node.role === undefined ? node.definesCluster : node.role === 'primary'
-  return isPrimary && !node.balanced ? 'primary' : 'replica'
 }

@@ -5,7 +5,7 @@
  * its connections. Going by the address alone would give a promoted replica the reader's hooks, which may make it read-only.
  */
 import { ConfigurationError } from '../../core/support/errors.js'
-import { sideOfNode } from '../../engines/sql/two-pools.js'
+import { sideOfNode } from '../../engines/sql/options/side-of-node.js'
 import type { Member } from './member.js'
 import type { AttachedNode, Connection, DriverOptions, OrmEngine, OrmSettings } from './orm-engine.js'
 import { refusalOfReader } from './reader-refusals.js'
