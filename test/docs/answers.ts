@@ -104,6 +104,20 @@ export function testAnswers(servers: Servers): void {
     expect(await cachedUnder('photos')).not.toBe('before the write')
   })
 
+  test("with two pools, the cache keeps the read pool's row, but not for an author", async () => {
+    const { db, save, load } = await openApplication(servers)
+    await restartLag(servers, db, load)
+    const cache = fencedCache(memoryCacheStore(), { ttlMs: LONG_MS, storeTimeoutMs: PATIENCE_MS })
+    const read = () => DRIVERS[servers.engine].query(db.replica.pool, WHERE)
+    const get = (session = db.session()) => cache.get(session, 'photos', reader => reader.run(read))
+
+    await expect.poll(() => get().then(() => cache.get(db.session(), 'photos', async () => []))).toHaveLength(1)
+
+    const author = db.session()
+    await author.run(save)
+    expect(await get(author)).toEqual([{ node: 'primary' }])
+  })
+
   test('a degraded page is fresh, stale or refused, depending on the rungs that are left out', async () => {
     const { db, save, load } = await openApplication(servers)
     await restartLag(servers, db, load)
