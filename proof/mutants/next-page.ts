@@ -5,7 +5,7 @@ const rule = (name: string) => ['test/http/next-page.test.ts', name] as const
 const seesRow = (flow: string, client = 'a browser') => rule(`after ${flow}, ${client} sees the row, and returns to the replica`)
 const ofOther = (name: string) => rule(`another user's token ${name}`)
 const SWITCH = 'a change of user'
-const LOGOUT = 'a logout that wrote'
+const LOGOUT = rule('a logout that wrote leaves a browser a floor, and nothing of its user')
 
 export const NEXT_PAGE_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/core/session/client-tokens.ts', [
@@ -26,8 +26,8 @@ export const NEXT_PAGE_MUTANTS: readonly SourceMutant[] = [
     ['other-user-needs-primary', 'this.#hasOtherUsers = true', '', rule(`after ${SWITCH}, a page leaves a silent primary`)],
   ]),
   ...mutantsOf('src/http/response/response-tokens.ts', [
-    ['logout-drops-write', 'late.mayHaveWritten && needsToken', 'false', seesRow(LOGOUT)],
-    ['logout-keeps-user', '(logoutToken)', '(redirectToken)', rule(`${LOGOUT} leaves a browser nothing of its user`)],
+    ['logout-drops-write', 'late.mayHaveWritten && needsToken', 'false', LOGOUT],
+    ['logout-keeps-user', '(logoutToken)', '(redirectToken)', LOGOUT],
     [
       'shared-redirect-gets-token',
       '!isForSharedCaches(response)',

@@ -13,7 +13,11 @@ const LATEST_GET = { method: 'GET', guarantee: 'latest' }
 
 /** The visitor has been here as both teams, and now acts for the old one. The replica has the order, and stands still. */
 async function shopOfTwoTeams(client: VisitorOptions = {}, hasStore = false): Promise<Shop> {
-  const shop = await newShop({ lostWrites: 'error', ...(hasStore && { store: memoryTokenStore() }) }, client)
+  // Like the real drivers by default, the simulated one must not give up on a silent primary.
+  const shop = await newShop(
+    { lostWrites: 'error', statementTimeoutMs: 600_000, ...(hasStore && { store: memoryTokenStore() }) },
+    client,
+  )
   for (const team of ['new', 'old']) {
     shop.visitor.user = team
     await shop.page()
@@ -79,6 +83,8 @@ describe.each([
     const shop = await shopOfTwoTeams()
     await flow(shop)
     await shop.page()
+    // The next poll gives the floor, so the read is sent to the primary at once.
+    await shop.pass(1_000)
     shop.cluster.freeze('a')
 
     expect(await shop.page()).toMatchObject({ node: 'b', guarantee: 'eventual' })
@@ -129,7 +135,7 @@ describe("another user's token", () => {
 })
 
 describe('a logout that wrote', () => {
-  test.each(CLIENTS)('leaves %s nothing of its user', async (_, client) => {
+  test.each(CLIENTS)('leaves %s a floor, and nothing of its user', async (_, client) => {
     const shop = await newShop({}, { ...client, user: 'ann' })
     await shop.submit(changeOrder, { status: 200 })
     await deleteAccount(shop)
@@ -138,6 +144,7 @@ describe('a logout that wrote', () => {
     const left = [...jar.cookies.values(), ...tokens.all()].map(value => readToken(value.split('.').at(-1)!))
     expect(left).not.toEqual([])
     for (const token of left) expect(token).toMatchObject({ binding: undefined, history: { writes: { isZero: true } } })
+    expect(await shop.page()).toMatchObject({ order: 'changed' })
   })
 
   test('sets no cookie with commit wait', async () => {
