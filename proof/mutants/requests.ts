@@ -9,6 +9,7 @@ const expired = (name: string) => bound(`an expired cookie ${name}`)
 const login = (name: string) => rule(`a login store that reads before it writes ${name}`)
 const redirect = (name: string) => ['test/http/redirects.test.ts', name] as const
 const byHeader = (name: string) => redirect(`a client without cookies ${name}`)
+const innerWrite = (name: string) => ['test/http/late-writes.test.ts', `the write of an inner request ${name}`] as const
 const ANY_ORDER = bound('no order of requests, responses and expiry loses a write')
 const INNER = rule('an inner request of Fetch has the outer writes, and gives its own back')
 const NO_PRIMARY = rule('without a primary, only a GET that lacks its token reads from a replica')
@@ -144,6 +145,22 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
       through('Fetch', 'a streamed page stays on the replica'),
     ],
     ['inner-request-alone', 'this.session.nestIn(outer)', 'void 0', INNER],
+  ]),
+  ...mutantsOf('src/core/session/session.ts', [
+    [
+      'inner-write-hidden',
+      'listener(isWrite)',
+      'if (!this.isNested) listener(isWrite)',
+      innerWrite('gives both responses a token, even if they are for shared caches'),
+    ],
+  ]),
+  ...mutantsOf('src/http/response/late-writes.ts', [
+    [
+      'inner-write-seems-late',
+      'this.#session.isNested',
+      'false',
+      innerWrite('is late only after the headers of the outer response'),
+    ],
   ]),
   ...mutantsOf('src/http/cookies/expired-cookies.ts', [
     [

@@ -250,3 +250,35 @@ describe('two databases with the same cookie name', () => {
     expect(await messages(async () => void (await send(origin, 'GET', '/0')))).toEqual([expect.stringContaining('same secret')])
   })
 })
+
+describe('the write of an inner request', () => {
+  function nested() {
+    const db = new TestDatabase()
+    const open = tokenExchange(db)
+    const outer = open(new Headers(), { method: 'POST', url: '/outer' })
+    const inner = outer.session.run(() => open(new Headers(), { method: 'POST', url: '/inner' }))
+    return { db, outer, inner, write: () => inner.session.run(() => db.write()) }
+  }
+
+  test('gives both responses a token, even if they are for shared caches', async () => {
+    const { db, outer, inner, write } = nested()
+    const written = await write()
+
+    for (const { apply } of [inner, outer]) {
+      const response = new Headers({ 'Cache-Control': 'public, max-age=60' })
+      apply(response)
+      expect(tokensSet(response.getSetCookie()).map(token => db.codec.decode(token).writes)).toEqual([written])
+    }
+  })
+
+  test('is late only after the headers of the outer response', async () => {
+    const { outer, inner, write } = nested()
+    const warningsOfWrite = () => messages(async () => void (await write()))
+
+    inner.apply(new Headers())
+    expect(await warningsOfWrite()).toEqual([])
+
+    outer.apply(new Headers())
+    expect(await warningsOfWrite()).toEqual([expect.stringContaining('POST /outer wrote after the headers')])
+  })
+})

@@ -64,7 +64,7 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
     if (position !== undefined) return session.wrote(position, scopes, acknowledged && !isPending)
 
     session.causal.doubt(lineage, acknowledged)
-    session.onWrite?.(!isPending)
+    session.reportWrite(!isPending)
     if (node.refusal !== undefined) return undefined
 
     const storeNeedsPosition = acknowledged && lineage !== undefined && session.isStored

@@ -116,7 +116,7 @@ function acceptAnswer(session: Session, answer: unknown, header: string, isWrite
   const isLost = headers === undefined || ANSWER_LOST.includes(Number(status ?? statusCode))
   if (tokens.length > 0) session.merge(...tokens)
   else if (isWrite && isLost) session.causal.doubt()
-  if (tokens.length > 0 || (isWrite && isLost)) session.onWrite?.(isWrite)
+  if (tokens.length > 0 || (isWrite && isLost)) session.reportWrite(isWrite)
 }
 
 function headerValue(headers: unknown, name: string): string | null {

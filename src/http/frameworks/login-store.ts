@@ -73,12 +73,7 @@ function followFork(session: HttpSession, fork: HttpSession): () => void {
     session.lastWrite = fork.lastWrite ?? session.lastWrite
   }
 
-  function afterWrite(isWrite: boolean): void {
-    passOnChanges()
-    session.onWrite?.(isWrite)
-  }
-
-  fork.onWrite = afterWrite
+  fork.onWrite(passOnChanges)
   return passOnChanges
 }
 

@@ -39,7 +39,7 @@ export class LateWrites {
   constructor(session: Session, request: RequestLine) {
     this.#session = session
     this.#request = request
-    session.onWrite = this.#wrote.bind(this)
+    session.onWrite(this.#wrote.bind(this))
   }
 
   get hasWritten(): boolean {
@@ -105,7 +105,8 @@ export class LateWrites {
   }
 
   #warn(): void {
-    if (this.#hasWarned || !this.#session.reliesOnToken) return
+    // The outer response carries an inner request's writes, and warns if it cannot.
+    if (this.#hasWarned || this.#session.isNested || !this.#session.reliesOnToken) return
     this.#hasWarned = true
     this.#session.warn(
       `${describeRequest(this.#request)} wrote ${this.#problem}. The client has no token for that write, and its next read may miss it. ${this.#advice}`,
