@@ -59,8 +59,10 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
       login("leaves the page's own reads on the replica until a save has written"),
     ],
   ]),
+  ...mutantsOf('src/http/frameworks/ending-session.ts', [
+    ['end-reads-replica', 'if (mayWriteBack)', 'if (false)', login('with sessions reads the current row for a logout')],
+  ]),
   ...mutantsOf('src/http/frameworks/save-login.ts', [
-    ['end-reads-replica', 'ending.needs.beginWriteBack()', '', login('with sessions reads the current row for a logout')],
     ['expiry-gets-no-token', '!isExpired(login)', 'true', login('does not bring back an expired login')],
     [
       'late-expiry-skips-wait',

@@ -24,7 +24,7 @@ export function readYourWrites<S extends HttpSession>(db: HttpDatabase<S>, optio
       if (error === undefined) saveLoginFirst(db, sessionOf(db, req), { req, res, next })
       next(error)
     }
-    void openThenContinue(() => open(req, res, req, req.secure), goOn)
+    openThenContinue(() => open(req, res, req, req.secure), goOn)
   }
 }
 

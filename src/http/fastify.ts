@@ -29,7 +29,7 @@ export interface FastifyOptions extends NodeOptions<FastifyRequest> {
 export function readYourWrites<S extends HttpSession>(db: HttpDatabase<S>, options: FastifyOptions = {}): FastifyPluginCallback {
   const open = nodeExchange(db, options, { hook: oneOf('onRequest', 'preHandler') })
   const begin = (request: FastifyRequest, reply: FastifyReply, done: (error?: Error) => void) => {
-    void openThenContinue(() => open(request.raw, reply.raw, request, request.protocol === 'https'), done)
+    openThenContinue(() => open(request.raw, reply.raw, request, request.protocol === 'https'), done)
   }
   const plugin: FastifyPluginCallback = (app, _options, done) => {
     if (options.hook === 'preHandler') app.addHook('preHandler', begin)

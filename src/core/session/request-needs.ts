@@ -81,6 +81,8 @@ export interface ReadNeeds {
 
 const OPTED_OUT: ReadNeeds = { guarantee: 'eventual', primary: 'by-ladder', isOptOut: true }
 
+const NO_FACTS: ReadFacts = Object.freeze({})
+
 export const OPT_IN: ReadFacts = Object.freeze({ guarantee: 'read-your-writes' })
 
 /** Keeps only a read's opt-in, for callers that ask what its session needs and handle its other options themselves. */
@@ -89,7 +91,7 @@ export function optInOf(read: ReadFacts | undefined): ReadFacts | undefined {
 }
 
 /** The needs of a read that begins now. `request` is `undefined` for a session that the application has opened itself. */
-export function readNeeds(request: RequestFacts | undefined, session: SessionFacts, read: ReadFacts = {}): ReadNeeds {
+export function readNeeds(request: RequestFacts | undefined, session: SessionFacts, read = NO_FACTS): ReadNeeds {
   if (read.guarantee === 'eventual') return OPTED_OUT
   if (read.guarantee === 'read-your-writes') {
     const asGet = request && { mayWrite: false, hasCredentials: request.hasCredentials, isOver: request.isOver }

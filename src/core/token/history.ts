@@ -176,8 +176,13 @@ export function mapHistory(history: History, change: (position: Position) => Pos
  * names one log, from one failover to the next.
  */
 export function someTimeline({ writes, marks, reads }: History, test: (timeline: string) => boolean): boolean {
-  const has = (position: Position) => position.entries.some(entry => test(entry.lineage))
-  if (has(writes) || has(reads)) return true
-  if (marks !== undefined) for (const mark of marks.values()) if (has(mark)) return true
+  if (hasTimeline(writes, test) || hasTimeline(reads, test)) return true
+  if (marks !== undefined) for (const mark of marks.values()) if (hasTimeline(mark, test)) return true
+  return false
+}
+
+function hasTimeline({ entries }: Position, test: (timeline: string) => boolean): boolean {
+  // Every statement comes here, so this creates neither a closure nor an iterator.
+  for (let i = 0; i < entries.length; i++) if (test(entries[i]!.lineage)) return true
   return false
 }

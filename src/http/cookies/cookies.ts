@@ -147,8 +147,7 @@ export class TokenCookies {
     const cookies: Cookie[] = []
     if (header === null) return cookies
     for (let found = this.#cookie.exec(header); found !== null; found = this.#cookie.exec(header)) {
-      const [, name = '', value = ''] = found
-      cookies.push({ name, value })
+      cookies.push({ name: found[1] ?? '', value: found[2] ?? '' })
     }
     return cookies
   }

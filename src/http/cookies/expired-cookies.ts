@@ -74,10 +74,12 @@ export interface BrowserState {
 
 /** Makes the session's reads see the writes whose cookies may have expired. */
 export function allowForExpiredCookies(session: Session, browser: BrowserState): void {
+  if (session.clientTokens.accepted.length === 0) return
+
   const lasts = browser.lasting.lastsOf(session)
   const lapsed = lasts.filter(last => !isComplete(last, session, browser))
   const bounds = [...lapsed.map(last => expiredBefore(last, browser)), ...lateWindows(lasts, browser)]
-  if (bounds.length === 0 || session.clientTokens.accepted.length === 0) return
+  if (bounds.length === 0) return
 
   const covered = lapsed.filter(last => isOldUncertainty(last, browser)).map(({ token }) => token)
   session.clientTokens.allowForExpired(Math.max(...bounds), covered)

@@ -48,7 +48,7 @@ class Group {
   readonly seen: Stamped[] = []
   readonly names = new Set<string>()
   fallback: string | undefined
-  #newest: Last | undefined
+  #lasts: readonly Last[] | undefined
 
   constructor(key: string) {
     this.key = key
@@ -56,15 +56,25 @@ class Group {
 
   /** Oldest first. Call this after all cookies have been added. */
   get lasts(): readonly Last[] {
-    const stamps = this.last.map(({ stamp }) => stamp).sort()
-    const confirmed = this.seen.find(({ stamp }) => stamp === stamps.join('_'))
+    this.#lasts ??= this.#readLasts()
+    return this.#lasts
+  }
 
-    const lasts = this.last.map(({ stamp, token }) => ({
-      ...parseStamp(stamp),
-      token: confirmed?.token ?? token,
-      isConfirmed: confirmed !== undefined,
-    }))
+  #readLasts(): readonly Last[] {
+    const confirmed = this.#confirmation()
+    const lasts = this.last.map(({ stamp, token }) => {
+      const { beganAt, answeredAt, isPartial } = parseStamp(stamp)
+      return { beganAt, answeredAt, isPartial, token: confirmed?.token ?? token, isConfirmed: confirmed !== undefined }
+    })
     return lasts.sort((a, b) => a.beganAt - b.beganAt)
+  }
+
+  /** The cookie `seen` that repeats the stamps of all cookies `last`. */
+  #confirmation(): Stamped | undefined {
+    if (this.seen.length === 0) return undefined
+
+    const stamps = this.last.map(({ stamp }) => stamp).sort()
+    return this.seen.find(({ stamp }) => stamp === stamps.join('_'))
   }
 
   get time(): number {
@@ -72,8 +82,7 @@ class Group {
   }
 
   get newest(): Last | undefined {
-    this.#newest ??= this.lasts.at(-1)
-    return this.#newest
+    return this.lasts.at(-1)
   }
 
   /** No response can overwrite an older `last`, so its token would report a lost write for ever. The floor covers it. */
@@ -92,6 +101,8 @@ class Group {
 export class LastingCookies {
   /** The middleware for Django or Rails has left out the token cookies of a burst. */
   readonly isOverflowing: boolean
+  /** The tokens that count beside those of the token cookies. */
+  readonly tokens: readonly string[]
   readonly #groups: Group[] = []
   readonly #late: Cookie[] = []
   readonly #regions: Cookie[] = []
@@ -99,6 +110,7 @@ export class LastingCookies {
   constructor(cookies: readonly Cookie[]) {
     this.isOverflowing = cookies.some(({ value }) => value === UNSIGNED_OVERFLOW)
     for (const cookie of cookies.filter(isLasting).slice(-MAX_COOKIES)) this.#add(cookie)
+    this.tokens = this.#groups.flatMap(group => group.tokens)
   }
 
   #add(cookie: Cookie): void {
@@ -127,11 +139,6 @@ export class LastingCookies {
     return group
   }
 
-  /** The tokens that count beside those of the token cookies. */
-  get tokens(): readonly string[] {
-    return this.#groups.flatMap(group => group.tokens)
-  }
-
   /** When the request began whose token the browser received last, in milliseconds since 1970. 0: not known. */
   get time(): number {
     return Math.max(0, ...this.#groups.map(group => group.time))
@@ -158,7 +165,7 @@ export class LastingCookies {
 
   /** The cookies `last` of the session's database. */
   lastsOf(session: Session): readonly Last[] {
-    return this.#groupsOf(session).flatMap(group => (group.last.length === 1 ? group.newest! : group.lasts))
+    return this.#groups.flatMap(group => (group.isKnownTo(session) ? group.lasts : []))
   }
 
   /** The names to remove when `token` is issued: `seen`, those of the database's other secrets, and of the oldest unknown ones. */

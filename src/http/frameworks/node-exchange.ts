@@ -5,6 +5,7 @@ import { Socket } from 'node:net'
 import { CALLBACK } from '../../core/support/kinds.js'
 import type { Kind } from '../../core/support/options.js'
 import { type ExchangeOptions, type HttpDatabase, type HttpSession, tokenExchange, type UserId } from '../exchange.js'
+import type { HeaderReader } from '../protocol/headers.js'
 import { mayWrite } from '../request/request-facts.js'
 import { visitorAddress } from '../request/visitor-address.js'
 import { holdResponse } from './hold-response.js'
@@ -41,21 +42,24 @@ export function nodeExchange<S extends HttpSession, R>(
   const begin = (req: IncomingMessage, res: ServerResponse, request: R, user: UserId, overTls: boolean) => {
     const known = findExchange(db, req)
     if (known !== undefined) return mountAgain(known, options, user)
-    const exchange = open(requestHeadersOf(req), {
+
+    const headers = requestHeadersOf(req)
+    const response = headersOf(res)
+    const exchange = open(headers, {
       user,
       overTls,
-      address: () => addressOf(request, req),
+      address: () => addressOf(request, req, headers),
       method: req.method,
       url: (req as { readonly originalUrl?: string }).originalUrl ?? req.url,
-      response: headersOf(res),
+      response,
       isFromNetwork: req.socket instanceof Socket,
     })
     const { session } = exchange
     keepSession(db, req, exchange)
     emitInSession(session, req)
     session.onStoring = holdResponse.bind(undefined, res)
-    if (mayWrite(req.method)) applyWhenHeadersLeave(exchange, res)
-    else applyBeforeHeaders(exchange, res)
+    if (mayWrite(req.method)) applyWhenHeadersLeave(exchange, res, response)
+    else applyBeforeHeaders(exchange, res, response)
     res.on('close', exchange.finish)
     return session
   }
@@ -72,28 +76,27 @@ function isThenable(value: unknown): value is PromiseLike<unknown> {
 }
 
 /** The client's address. Frameworks know which proxies to trust, so their `ip` comes first. */
-function addressOf(request: unknown, req: IncomingMessage): string | undefined {
+function addressOf(request: unknown, req: IncomingMessage, headers: HeaderReader): string | undefined {
   const { ip } = request as { readonly ip?: unknown }
   const peer = req.socket.remoteAddress
-  return typeof ip === 'string' && ip !== peer ? ip : visitorAddress(peer, requestHeadersOf(req))
+  return typeof ip === 'string' && ip !== peer ? ip : visitorAddress(peer, headers)
 }
 
 /**
  * Opens a session and calls `next` within it, for frameworks that continue by a callback. If opening fails,
  * `next` gets the error.
  */
-export async function openThenContinue<S extends HttpSession>(
-  open: () => S | Promise<S>,
-  next: (error?: Error) => void,
-): Promise<void> {
-  let session: S
+export function openThenContinue<S extends HttpSession>(open: () => S | Promise<S>, next: (error?: Error) => void): void {
+  let opened: S | Promise<S>
   try {
-    session = await open()
+    opened = open()
   } catch (error) {
     next(error as Error)
     return
   }
-  session.run(() => next())
+
+  if (opened instanceof Promise) opened.then(session => session.run(next), next)
+  else opened.run(next)
 }
 
 /**

@@ -15,12 +15,12 @@ const ENDS = Symbol('tidemark: the handler has called end')
 
 /** Says whether the handler has produced its whole body, although other middleware may still send the body in pieces. */
 export function noteEnd(res: ServerResponse, hasEnded = true): void {
-  Object.assign(res, { [ENDS]: hasEnded })
+  Reflect.set(res, ENDS, hasEnded)
 }
 
 /** For a request that is not expected to write late. */
-export function applyBeforeHeaders(exchange: Exchange, res: ServerResponse): void {
-  beforeHeaders(res, () => exchange.apply(headersOf(res), res.statusCode))
+export function applyBeforeHeaders(exchange: Exchange, res: ServerResponse, headers: HeaderWriter): void {
+  beforeHeaders(res, () => exchange.apply(headers, res.statusCode))
 }
 
 /**
@@ -30,13 +30,12 @@ export function applyBeforeHeaders(exchange: Exchange, res: ServerResponse): voi
  * prepares the headers. So it gets a draft of the token, which is corrected if needed when the headers leave. Where that
  * cannot be done, as on HTTP/2, the handler goes on unless the body's length is known.
  */
-export function applyWhenHeadersLeave(exchange: Exchange, res: ServerResponse): void {
+export function applyWhenHeadersLeave(exchange: Exchange, res: ServerResponse, headers: HeaderWriter): void {
   const head = res as UnsentHead
   let streams: boolean | undefined
   let draft: readonly string[] | undefined
 
   beforeHeaders(res, () => {
-    const headers = headersOf(res)
     if (streams === undefined && head._headerSent === false) draft = recorded(headers, own => exchange.draft(own, res.statusCode))
     else exchange.apply(headers, res.statusCode, { streams: streams ?? !hasKnownLength(res) })
   })
@@ -44,7 +43,7 @@ export function applyWhenHeadersLeave(exchange: Exchange, res: ServerResponse): 
   const leave = (goesOn: boolean) => {
     streams = goesOn && Reflect.get(res, ENDS) !== true
     if (draft === undefined || typeof head._header !== 'string' || head._headerSent !== false) return
-    head._header = corrected(head._header, headersOf(res), draft, own => exchange.apply(own, res.statusCode, { streams }))
+    head._header = corrected(head._header, headers, draft, own => exchange.apply(own, res.statusCode, { streams }))
   }
   for (const name of ['write', 'flushHeaders', 'end'] as const) {
     const original = res[name] as (...args: unknown[]) => never

@@ -12,8 +12,8 @@
  */
 import type { NextFunction, Request, Response } from 'express'
 import { publish } from '../../core/events/events.js'
-import { isTokenless } from '../../core/token/history.js'
 import type { HttpDatabase, HttpSession } from '../exchange.js'
+import { endingSession } from './ending-session.js'
 import { type Done, isExpired, type Login, type LoginStore, sessionForTouch, writeInSession } from './login-store.js'
 import { noteEnd } from './node-headers.js'
 
@@ -38,8 +38,8 @@ interface Save {
 
 type End = (...args: unknown[]) => Response
 
-/** Responses that already save the login first, in case the middleware runs twice. */
-const responses = new WeakSet<Response>()
+/** Marks a response that saves the login first, in case the middleware runs twice. A WeakSet would slow garbage collection. */
+const SAVES_LOGIN = Symbol('tidemark: saves the login first')
 
 /**
  * Call this when express-session has read the login. From then on, a changed login is saved before the response
@@ -53,8 +53,8 @@ const responses = new WeakSet<Response>()
  */
 export function saveLoginFirst(db: HttpDatabase, session: HttpSession, call: MiddlewareCall): void {
   const { session: login, sessionStore: store } = call.req as unknown as LoginRequest
-  if (!login || store === undefined || responses.has(call.res)) return
-  responses.add(call.res)
+  if (!login || store === undefined || SAVES_LOGIN in call.res) return
+  Reflect.set(call.res, SAVES_LOGIN, true)
   new LoginSaver(db, session, call, login, store).install()
 }
 
@@ -167,29 +167,17 @@ class LoginSaver {
   #end(args: unknown[]): Response {
     noteEnd(this.#call.res)
     const request = this.#request
-    const isSaved = request.session && this.#lastSave?.text === textOf(request.session)
+    const isSaved = request.session && this.#lastSave !== undefined && this.#lastSave.text === textOf(request.session)
     request.sessionStore = isSaved ? withSet(this.#store, (_id, _login, done) => done()) : this.#store
 
-    const ending = this.#sessionForEnd()
-    const restoreTouch = this.#touchWithoutWaiting(ending)
+    const runEnding = endingSession(this.#db, this.#session, this.#call.res)
+    const restoreTouch = this.#touchWithoutWaiting(runEnding)
     try {
-      return ending.run(() => this.#originalEnd(...args))
+      return runEnding(() => this.#originalEnd(...args))
     } finally {
       restoreTouch?.()
       request.sessionStore = this.#watchedStore
     }
-  }
-
-  /** No token can cover what express-session and other middleware write during `end`, so it stays out of the request's session. */
-  #sessionForEnd(): HttpSession {
-    // Commit wait delays the response for these writes, so a dry run must know the request.
-    const { guarantee, needs } = this.#session
-    const ending = this.#db.session(undefined, { request: guarantee === 'commit-wait' ? needs.request : undefined })
-    ending.needs.beginWriteBack()
-
-    // The response's listeners inherit this session. It has no token, so they may use replicas only if they need none.
-    if (isTokenless(ending.guarantee)) this.#call.res.prependOnceListener('finish', () => ending.needs.endWriteBack())
-    return ending
   }
 
   /**
@@ -197,18 +185,18 @@ class LoginSaver {
    * which may also save or destroy a login, and runs other middleware. express-session calls `touch` on the store itself, which
    * all requests share, but it does so synchronously.
    */
-  #touchWithoutWaiting(ending: HttpSession): (() => void) | undefined {
+  #touchWithoutWaiting(runEnding: HttpSession['run']): (() => void) | undefined {
     const store = this.#store
     const { touch } = store
     if (typeof touch !== 'function') return undefined
 
     const isOwn = Object.hasOwn(store, 'touch')
     Reflect.set(store, 'touch', (id: string, login: Login, done?: Done) => {
-      const answered: Done = error => ending.run(() => done?.(error))
+      const answered: Done = error => runEnding(() => done?.(error))
       if (this.#isTouched) return answered()
 
-      const session = isExpired(login) ? ending : sessionForTouch(this.#db)
-      return session.run(() => touch.call(store, id, login, answered))
+      const send = () => touch.call(store, id, login, answered)
+      return isExpired(login) ? runEnding(send) : sessionForTouch(this.#db).run(send)
     })
     return () => (isOwn ? Reflect.set(store, 'touch', touch) : Reflect.deleteProperty(store, 'touch'))
   }

@@ -31,7 +31,9 @@ export function expiredNoteFor(session: Session, token: string): string | undefi
 
 /** Replaces the token that the note names. Ignores any other note. */
 export function applyExpiredNote(tokens: readonly string[], note: string | null | undefined): NotedTokens {
-  const [, name, before, replacement] = NOTE.exec(note ?? '') ?? []
+  if (note == null) return { tokens, expiredBefore: 0 }
+
+  const [, name, before, replacement] = NOTE.exec(note) ?? []
   const at = tokens.findIndex(token => tokenName(token) === name)
   if (at < 0 || replacement === undefined) return { tokens, expiredBefore: 0 }
 

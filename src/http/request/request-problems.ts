@@ -10,7 +10,7 @@
  * back several points.
  */
 
-import { createHash } from 'node:crypto'
+import { hash } from 'node:crypto'
 import { type Events, publish } from '../../core/events/events.js'
 import { OPT_IN } from '../../core/session/request-needs.js'
 import type { Session } from '../../core/session/session.js'
@@ -150,7 +150,5 @@ function fingerprintOf({ session, headers, facts, address }: WatchedRequest): st
   const person = session.user ?? facts.credentials ?? [address(), headers.get('X-Forwarded-For'), headers.get('Cookie')]
   // A page of the same origin sends `Origin` only with its writes.
   const page = headers.get('Sec-Fetch-Site')?.endsWith('-site') ? headers.get('Origin') : null
-  return createHash('sha256')
-    .update(`${person}\n${page}\n${headers.get('User-Agent')}`)
-    .digest('base64')
+  return hash('sha256', `${person}\n${page}\n${headers.get('User-Agent')}`, 'base64')
 }

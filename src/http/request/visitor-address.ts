@@ -6,6 +6,7 @@
  */
 import { BlockList, isIP } from 'node:net'
 import type { SessionOptions } from '../../core/session/session.js'
+import { RecentMap } from '../../core/support/recent-map.js'
 import type { HeaderReader } from '../protocol/headers.js'
 
 const LOOPBACK = subnets('127.0.0.0/8', '::1/128')
@@ -19,13 +20,19 @@ const PRIVATE = subnets(
   'fe80::/10',
 )
 const MAX_HOPS = 8
+const MAX_KNOWN_ADDRESSES = 100
+
+type AddressKind = 'loopback' | 'private' | 'public'
+
+/** Each check of a `BlockList` creates a native object, and most requests come from the same few proxies. A kind never changes. */
+const knownKinds = new RecentMap<string, AddressKind>(MAX_KNOWN_ADDRESSES)
 
 /** `peer` is the address of the connection. `undefined`: the visitor is unknown, so each request is a caller of its own. */
 export function visitorAddress(peer: string | undefined, request: HeaderReader): string | undefined {
   if (peer === undefined || isPublic(peer)) return peer
 
   const forwarded = request.get('X-Forwarded-For') ?? request.get('X-Real-IP')
-  if (forwarded === null) return isIn(LOOPBACK, peer) && request.get('Forwarded') === null ? peer : undefined
+  if (forwarded === null) return kindOf(peer) === 'loopback' && request.get('Forwarded') === null ? peer : undefined
 
   // Each proxy appends its own peer. Entries before the last public one are the client's own claims.
   const hops = forwarded.split(',').slice(-MAX_HOPS)
@@ -44,11 +51,18 @@ export function findOnce(address: SessionOptions['address']): () => string | und
 }
 
 function isPublic(address: string): boolean {
-  return isIP(address) !== 0 && !isIn(LOOPBACK, address) && !isIn(PRIVATE, address)
+  return kindOf(address) === 'public'
 }
 
-function isIn(list: BlockList, address: string): boolean {
-  return list.check(address, familyOf(address))
+/** `undefined`: the text is no IP address. */
+function kindOf(address: string): AddressKind | undefined {
+  const known = knownKinds.peek(address)
+  if (known !== undefined || isIP(address) === 0) return known
+
+  const family = familyOf(address)
+  const kind = LOOPBACK.check(address, family) ? 'loopback' : PRIVATE.check(address, family) ? 'private' : 'public'
+  knownKinds.set(address, kind)
+  return kind
 }
 
 function familyOf(address: string): 'ipv4' | 'ipv6' {

@@ -66,29 +66,36 @@ export function readTokens(request: HeaderReader, headerName: string, tokenCooki
   const listed = request.get(headerName)
   const baggage = request.get('Baggage')
   const ours = tokenCookies.read(request.get('Cookie'))
-  if (listed === null && baggage === null && ours.length === 0) return NO_TOKENS
+  const ofCookies = ours.length === 0 ? NO_TOKENS : tokensInCookies(ours)
+  if (listed === null && baggage === null) return ofCookies
 
-  const inCookies = ours.filter(isTokenCookie).map(({ value }) => value)
-  const lasting = new LastingCookies(ours)
   const items = listItems(listed).filter(isTokenText)
   const inHeader = items.filter(item => !isMark(item))
   // If there are too many, the newest count. Browsers and Tidemark's own client send the oldest first.
   const { tokens: header, expiredBefore } = applyExpiredNote(inHeader.slice(-MAX_TOKENS), request.get(EXPIRED_HEADER))
-  const cookies = inCookies.slice(-MAX_TOKENS)
   const marks = items.filter(isMark).slice(-MAX_TOKENS)
+
   // Baggage comes from another service, not from the client. So tokens beyond the limit do not make the
   // client's tokens incomplete.
   const inBaggage = tokensInBaggage(baggage, headerName)
   return {
+    ...ofCookies,
     hasTokenHeader: listed !== null,
-    cookies,
-    lasting,
     header,
-    tokens: [...new Set([...cookies, ...lasting.tokens, ...header, ...inBaggage.tokens.slice(-MAX_TOKENS)])],
+    tokens: [...new Set([...ofCookies.tokens, ...header, ...inBaggage.tokens.slice(-MAX_TOKENS)])],
     marks,
     expiredBefore: Math.max(expiredBefore, inBaggage.expiredBefore),
-    incomplete: marks.length > 0 || inHeader.length > MAX_TOKENS || inCookies.length > MAX_TOKENS,
+    incomplete: marks.length > 0 || inHeader.length > MAX_TOKENS || ofCookies.incomplete,
   }
+}
+
+function tokensInCookies(ours: readonly Cookie[]): Received {
+  const all = ours.filter(isTokenCookie).map(({ value }) => value)
+  const cookies = all.slice(-MAX_TOKENS)
+  const lasting = new LastingCookies(ours)
+
+  const tokens = [...new Set(cookies.concat(lasting.tokens))]
+  return { ...NO_TOKENS, cookies, lasting, tokens, incomplete: all.length > MAX_TOKENS }
 }
 
 /** The cookie's name must fit its token, so that the content under a name can never change. */

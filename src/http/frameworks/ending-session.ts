@@ -1,0 +1,32 @@
+/**
+ * The session of everything that runs during a response's `end`. No token can cover what express-session and other middleware
+ * write there, so it stays out of the request's session. Most responses send no statement there, and never open this session.
+ */
+import type { ServerResponse } from 'node:http'
+import { isTokenless } from '../../core/token/history.js'
+import type { HttpDatabase, HttpSession } from '../exchange.js'
+
+/** Returns a function that runs work in that session. */
+export function endingSession(db: HttpDatabase, { guarantee, needs }: HttpSession, res: ServerResponse): HttpSession['run'] {
+  let session: HttpSession | undefined
+  let mayWriteBack = true
+
+  function open(): HttpSession {
+    if (session !== undefined) return session
+
+    // Commit wait delays the response for these writes, so a dry run must know the request.
+    session = db.session(undefined, { request: guarantee === 'commit-wait' ? needs.request : undefined })
+    if (mayWriteBack) session.needs.beginWriteBack()
+    return session
+  }
+
+  // The response's listeners inherit this session. It has no token, so they may use replicas only if they need none.
+  if (isTokenless(needs.defaultGuarantee)) {
+    res.prependOnceListener('finish', () => {
+      mayWriteBack = false
+      session?.needs.endWriteBack()
+    })
+  }
+
+  return work => (db.runLazily === undefined ? open().run(work) : db.runLazily(open, work))
+}
