@@ -82,7 +82,7 @@ export class Bursts {
   admit(browser: string, issue: Issue, received: Received): Admission {
     const expiredAt = issue.beganAt - TOKEN_COOKIE_SECONDS * 1_000
     const issued = this.#issued.get(browser)?.filter(({ beganAt }) => beganAt > expiredAt) ?? []
-    const brought = exactWritesOf([...received.tokens, ...received.lastingTokens])
+    const brought = exactWritesOf([...new Set(received.tokens.concat(received.lastingTokens))])
     const concurrent = issued
       .filter(({ beganAt, until }) => beganAt > received.until || until === received.until)
       .filter(({ token, added }) => !received.tokens.includes(token) && !isBeyond(brought, added))

@@ -78,7 +78,7 @@ export function allowForExpiredCookies(session: Session, browser: BrowserState):
 
   const lasts = browser.lasting.lastsOf(session)
   const lapsed = lasts.filter(last => !isComplete(last, session, browser))
-  const bounds = [...lapsed.map(last => expiredBefore(last, browser)), ...lateWindows(lasts, browser)]
+  const bounds = lapsed.map(last => expiredBefore(last, browser)).concat(lateWindows(lasts, browser))
   if (bounds.length === 0) return
 
   const covered = lapsed.filter(last => isOldUncertainty(last, browser)).map(({ token }) => token)

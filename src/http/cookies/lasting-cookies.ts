@@ -22,8 +22,8 @@ const MAX_OTHER_KEYS = 3
 /** A client may send any number of cookies, and each token costs a signature check. */
 const MAX_COOKIES = 32
 
-const STAMPED_NAME = /^(last|seen)-([\w-]{5})$/
-const STAMPED_VALUE = new RegExp(String.raw`^([\w-]{1,100})\.(${TOKEN_PATTERN})$`)
+const STAMPED_NAME = /^(last|seen)-[\w-]{5}$/
+const STAMPED_VALUE = new RegExp(String.raw`^[\w-]{1,100}\.${TOKEN_PATTERN}$`)
 const LATE_NAME = /^late-\d+$/
 const REGION_NAME = /^region-[\w-]{5}$/
 /** An uncertain token without a user, issued at time 0. */
@@ -115,11 +115,11 @@ export class LastingCookies {
 
   #add(cookie: Cookie): void {
     const { name, value } = cookie
-    const [, kind, key] = STAMPED_NAME.exec(name) ?? []
-    const [, stamp, token] = STAMPED_VALUE.exec(value) ?? []
 
-    if (key !== undefined && stamp !== undefined && token !== undefined) {
-      this.#groupWith(name, key)[kind === 'last' ? 'last' : 'seen'].push({ stamp, token })
+    if (STAMPED_NAME.test(name) && STAMPED_VALUE.test(value)) {
+      const group = this.#groupWith(name, name.slice('last-'.length))
+      const dot = value.indexOf('.')
+      group[name.startsWith('last-') ? 'last' : 'seen'].push({ stamp: value.slice(0, dot), token: value.slice(dot + 1) })
     } else if (LATE_NAME.test(name)) {
       this.#late.push(cookie)
     } else if (REGION_NAME.test(name)) {
