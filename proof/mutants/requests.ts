@@ -61,6 +61,14 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
   ]),
   ...mutantsOf('src/http/frameworks/ending-session.ts', [
     ['end-reads-replica', 'if (mayWriteBack)', 'if (false)', login('with sessions reads the current row for a logout')],
+    [
+      'listener-stays-on-primary',
+      'mayWriteBack = false',
+      '',
+      login(
+        "with commit wait opens the session of a response's end on demand, and frees its listeners only if they need no token",
+      ),
+    ],
   ]),
   ...mutantsOf('src/http/frameworks/save-login.ts', [
     ['expiry-gets-no-token', '!isExpired(login)', 'true', login('does not bring back an expired login')],

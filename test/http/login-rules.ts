@@ -3,7 +3,7 @@ import { createServer } from 'node:http'
 import { callbackify, promisify } from 'node:util'
 import express from 'express'
 import login from 'express-session'
-import { beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { Tidemark, TidemarkConfig } from '../../src/engines/postgres/index.js'
 import { readYourWrites } from '../../src/http/express.js'
 import type { Cluster } from '../../src/testing/index.js'
@@ -42,6 +42,8 @@ async function signIn(cluster: Cluster, config: Partial<TidemarkConfig> = {}) {
   await cluster.caughtUp()
   const db = await warm(await openDatabase(cluster, { ...NEVER_STUCK, ...config }), READ, [''])
   const { store, writes } = storeOn(db)
+  /** For each listener of `finish`: whether its reads must run on the primary. */
+  const listeners: unknown[] = []
 
   const options = { store, secret: 'a secret', resave: false, saveUninitialized: false, cookie: { maxAge: 3_600_000 } }
   const routes = express().use(readYourWrites(db), login({ ...options, unset: 'destroy' }), readYourWrites(db))
@@ -54,6 +56,7 @@ async function signIn(cluster: Cluster, config: Partial<TidemarkConfig> = {}) {
     res.json({ during: await readNode(), callsBackInSession: await saving, after: await readNode() })
   })
   routes.use((req, res) => {
+    if (req.query.listen) res.on('finish', () => listeners.push(db.currentSession?.needs.writesBack))
     if (req.query.name) req.session.name = req.query.name
     if (req.path === '/expire') req.session.cookie.expires = new Date(0)
     if (req.path === '/logout') req.session = null
@@ -74,7 +77,7 @@ async function signIn(cluster: Cluster, config: Partial<TidemarkConfig> = {}) {
   await expect.poll(() => visit('/')).toEqual({ name: 'ann', node: 'replica-1' })
   await cluster.pause('replica-1')
   writes.length = 0
-  return { visit, writes }
+  return { db, visit, writes, listeners }
 }
 
 export function testLoginRules(cluster: () => Cluster): void {
@@ -105,6 +108,20 @@ export function testLoginRules(cluster: () => Cluster): void {
       await visit('/')
 
       expect(writes).toMatchObject([{ position: undefined }])
+    })
+
+    test("opens the session of a response's end on demand, and frees its listeners only if they need no token", async () => {
+      const { db, visit, listeners } = await signIn(cluster(), config)
+      const sessions = vi.spyOn(db, 'session')
+
+      await visit('/')
+      expect(sessions, 'one for the request, and one for the touch').toHaveBeenCalledTimes(2)
+
+      // A logout opens the session before the response has finished. Otherwise the listener does.
+      for (const path of ['/', '/logout']) await visit(`${path}?listen=1`)
+      const needsToken = !('guarantee' in config)
+      await expect.poll(() => listeners.length).toBe(2)
+      expect(listeners).toEqual([needsToken, needsToken])
     })
   })
 
