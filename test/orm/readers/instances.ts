@@ -1,5 +1,7 @@
 /** One instance of each ORM behind one interface, for the tests of the option `readers`. */
+import { once } from 'node:events'
 import { createRequire } from 'node:module'
+import { setImmediate } from 'node:timers/promises'
 import type { Knex } from 'knex'
 import { DataTypes, QueryTypes, Sequelize } from 'sequelize'
 import { DataSource, EntitySchema } from 'typeorm'
@@ -74,7 +76,13 @@ const knexFrom =
       save: id => orm('notes').insert({ id }).then(),
       has: async id => (await orm('notes').where({ id })).length > 0,
       stream: sql => orm.raw(sql).stream().toArray(),
-      peek: sql => firstOf(orm.raw(sql).stream()),
+      async peek(sql) {
+        const stream = orm.raw(sql).stream()
+        // Once the driver has delivered all rows, nothing makes destroy() wait for the stream to close.
+        await once(stream, 'finish')
+        await setImmediate()
+        return firstOf(stream)
+      },
       async begin({ readOnly } = { readOnly: false }) {
         const transaction = await orm.transaction({ readOnly })
         return { query: queryOn(transaction), commit: () => transaction.commit().then() }

@@ -122,6 +122,8 @@ describeRule('readers', { replicas: 2, except, schema }, servers => {
         expect(await reader.peek!("SELECT 'a' AS letter UNION ALL SELECT 'b'")).toEqual({ letter: 'a' })
         await reader.close()
         await writer.close()
+        // Both can close before the tick in which the stream does.
+        await new Promise(resolve => setImmediate(resolve))
         expect(uncaught).not.toHaveBeenCalled()
       })
     }
