@@ -66,7 +66,7 @@ test.for([0, 1])('idle connections close on time without a further request, down
 })
 
 test('each use of an idle connection postpones its end', async () => {
-  const { clock, write } = await behindGateway()
+  const { clock, write } = await behindGateway({ max: 1 })
   const before = await write()
 
   for (let uses = 0; uses < 3; uses++) {
