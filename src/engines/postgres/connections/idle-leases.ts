@@ -97,7 +97,7 @@ export class IdleLeases {
     if (index < 0) return undefined
 
     const lease = index === this.#leases.length - 1 ? this.#leases.pop()! : this.#leases.splice(index, 1)[0]!
-    holdProcess(lease.connection, true)
+    if (this.#pool.options.allowExitOnIdle) holdProcess(lease.connection, true)
     return lease
   }
 
