@@ -11,7 +11,7 @@ const root = fileURLToPath(new URL('..', import.meta.url))
 const compiled = resolve(root, process.argv[2] ?? 'dist')
 const read = (path, encoding = 'utf8') => readFile(resolve(root, path), encoding)
 
-await writeFile(`${compiled}/engines/postgres/statement/libpg-query.js`, await parser('node_modules/libpg-query'))
+await writeFile(`${compiled}/engines/postgres/statement/text/libpg-query.js`, await parser('node_modules/libpg-query'))
 await writeFile(`${compiled}/dashboard/page-file.js`, await page('src/dashboard/page', 'node_modules/uplot'))
 const demoFiles = JSON.stringify(await filesIn('src/cli/demo/page'))
 await writeFile(`${compiled}/cli/demo/page-file.js`, `const FILES = ${demoFiles}\nexport const pageFile = name => FILES[name]\n`)

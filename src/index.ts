@@ -38,7 +38,7 @@ export {
 export type { Freshness } from './core/session/freshness.js'
 export type { LastWrite } from './core/session/last-write.js'
 export { Session, type SessionOptions } from './core/session/session.js'
-export { type MemoryTokenStoreOptions, memoryTokenStore, type TokenStore } from './core/session/token-store.js'
+export { type MemoryTokenStoreOptions, memoryTokenStore, type TokenStore } from './core/store/token-store.js'
 export { type Clock, systemClock, type Timer } from './core/support/clock.js'
 export { ConfigurationError, MissingPeerError, TidemarkError } from './core/support/errors.js'
 export { type ConsistencyToken, TokenCodec, type TokenCodecOptions } from './core/token/codec.js'

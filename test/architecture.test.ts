@@ -111,6 +111,7 @@ const ROOMS = [
   'cluster',
   'fairness',
   'routing',
+  'store',
   'session',
   'regions',
   'cache',

@@ -9,16 +9,16 @@ const WITHOUT_TICK = [
 ] as const
 
 export const IDLE_CONNECTION_MUTANTS: readonly SourceMutant[] = [
-  ...mutantsOf('src/engines/postgres/connections/idle-leases.ts', [
+  ...mutantsOf('src/engines/postgres/connections/application/idle-leases.ts', [
     ['idle-never-swept', 'lease.sweepAt < this.#nextSweepAt', 'false', onTime(0)],
     ['idle-swept-once', 'Math.min(...this.#leases.map(({ sweepAt }) => sweepAt))', 'NEVER', onTime(0)],
     ['idle-waits-in-pool', '!isFit ||', 'wasLent || !isFit ||', WITHOUT_TICK],
     ['ended-client-kept', ' && isQueryable(connection)', '', frozen('a client that was ended does not become idle')],
   ]),
-  ...mutantsOf('src/engines/postgres/connections/reuse-rules.ts', [
+  ...mutantsOf('src/engines/postgres/connections/application/reuse-rules.ts', [
     ['idle-ignores-min', ' && this.#pool.totalCount > min', '', onTime(1)],
   ]),
-  ...mutantsOf('src/engines/postgres/connections/connections.ts', [
+  ...mutantsOf('src/engines/postgres/connections/application/connections.ts', [
     [
       'idle-since-first-use',
       'tag.idleSince = ',

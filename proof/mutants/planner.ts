@@ -6,7 +6,7 @@ const inRequest = testIn('protocol/capture-in-request.long')
 const rules = testIn('protocol/plan-rules.long')
 const harmless = (name: string) => testIn('statements/catalog.long')(`code that the catalog takes for harmless ${name}`)
 const LEAVES_NOTHING = harmless('leaves nothing to the next user on a replica')
-const plan = (test: string) => ['src/engines/postgres/send/plan.test.ts', test] as const
+const plan = (test: string) => ['src/engines/postgres/driver/plan.test.ts', test] as const
 const WITH_COMMIT = plan('behind a pooler, the position is queried in the request that commits')
 const BALANCED = plan('behind a balanced address, one read-only request checks the server before and after the read')
 const MESSAGES = testIn('protocol/messages.long')('each kind of statement sends what messages.txt says')
@@ -16,7 +16,7 @@ const traced = testIn('protocol/tracers.long')
 const pooled = (name: string) => testIn('poolers/pooler-state.long')(`behind PgBouncer ${name}`)
 
 export const PLANNER_MUTANTS: readonly SourceMutant[] = [
-  ...mutantsOf('src/engines/postgres/send/plan.ts', [
+  ...mutantsOf('src/engines/postgres/driver/plan.ts', [
     [
       'position-before-commit',
       '[STATEMENT, BEGIN, COMMIT, ...behind]',
@@ -161,7 +161,7 @@ export const PLANNER_MUTANTS: readonly SourceMutant[] = [
       pooled('a text that commits and begins runs once, although the server has restarted behind the pooler'),
     ],
   ]),
-  ...mutantsOf('src/engines/postgres/connections/resets.ts', [
+  ...mutantsOf('src/engines/postgres/connections/application/resets.ts', [
     [
       'shared-session-is-reset',
       "pooler?.mode !== 'transaction'",

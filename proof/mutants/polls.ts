@@ -46,13 +46,13 @@ export const POLL_MUTANTS: readonly SourceMutant[] = [
       ['src/engines/postgres/server/connection-view.test.ts', 'new settings on either side are compared anew'],
     ],
   ]),
-  ...mutantsOf('src/engines/postgres/statement/knowledge.ts', [
+  ...mutantsOf('src/engines/postgres/statement/watch/knowledge.ts', [
     [
       'fingerprint-misses-new-names',
       'this.#query?.size !== size',
       'this.#query === undefined',
       [
-        'src/engines/postgres/statement/catalog-watch.test.ts',
+        'src/engines/postgres/statement/watch/catalog-watch.test.ts',
         'a check covers the names that were learned since the previous one',
       ],
     ],

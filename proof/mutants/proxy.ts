@@ -16,7 +16,7 @@ const pinned = (what: string) => routing(`a transaction ${what} stays on the pri
 const held = (what: string) => commitWait(`commit wait holds the answer to ${what}`)
 
 export const PROXY_MUTANTS: readonly SourceMutant[] = [
-  ...mutantsOf('src/proxy/client/preparation.ts', [
+  ...mutantsOf('src/proxy/client/route/preparation.ts', [
     [
       'pooled-request-is-split',
       'servers.primary!.isPooled',
@@ -24,7 +24,7 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
       pooled('does not swap the statements of two clients of app'),
     ],
   ]),
-  ...mutantsOf('src/proxy/client/router.ts', [
+  ...mutantsOf('src/proxy/client/route/router.ts', [
     ['pinned-transaction-moves', 'canMove ? chooseDestination', 'true ? chooseDestination', pinned('with a locking clause')],
     [
       'read-overtakes',
@@ -65,7 +65,7 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
       sameAnswers("the proxy's own statements if the deferred BEGIN fails, the write behind it does not run"),
     ],
   ]),
-  ...mutantsOf('src/proxy/client/obstacle.ts', [
+  ...mutantsOf('src/proxy/client/route/obstacle.ts', [
     [
       'unchecked-user-moves',
       'context.connector.isUnchecked(servers.primary!)',
@@ -111,7 +111,7 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
     ['timed-transaction-moves', 'transaction.canMove && hasTimeLimit(client)', 'false', pinned('with a time limit')],
     ['snapshot-moves', 'return isFit ?', 'return true ?', rules('no replica is tried for a transaction that keeps its snapshot')],
   ]),
-  ...mutantsOf('src/proxy/client/read-scope.ts', [
+  ...mutantsOf('src/proxy/client/route/read-scope.ts', [
     ['token-overrides-latest', "own === 'latest'", 'false', commitWait('tokens give way to a latest that the client has set')],
     [
       'no-fence',
@@ -126,7 +126,7 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
       rules('with eventual, a transaction that may write reads no old state'),
     ],
   ]),
-  ...mutantsOf('src/proxy/client/replica-read.ts', [
+  ...mutantsOf('src/proxy/client/route/replica-read.ts', [
     [
       'transaction-changes-replica',
       ': client.bookmarks.of(this.#scope)',
@@ -146,7 +146,7 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
       commitWait('tokens report a write that a failover has lost, once'),
     ],
   ]),
-  ...mutantsOf('src/proxy/client/replica-answer.ts', [
+  ...mutantsOf('src/proxy/client/route/replica-answer.ts', [
     ['portal-cut-short', 'more.rows.length > 0 ||', '', conversation('a portal in a transaction')],
     [
       'cancelled-read-repeated',
@@ -195,7 +195,7 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
       absent('a statement that only a replica has fails its transaction'),
     ],
   ]),
-  ...mutantsOf('src/proxy/client/prepared-statements.ts', [
+  ...mutantsOf('src/proxy/client/state/prepared-statements.ts', [
     [
       'late-copy-reads-literals-anew',
       'prepared && writes !== undefined ?',
@@ -207,7 +207,7 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/proxy/client/heartbeat.ts', [
     ['busy-client-ended', 'servers.primary.ping()', '', absent('idle time-outs spare a busy client, and end an idle one')],
   ]),
-  ...mutantsOf('src/proxy/client/servers.ts', [
+  ...mutantsOf('src/proxy/client/state/servers.ts', [
     [
       'settings-not-copied',
       '=== undefined && this.#matches(replica, needs)',
@@ -215,7 +215,7 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
       routing("a client's state its tenant and its role follow it to the replica"),
     ],
   ]),
-  ...mutantsOf('src/proxy/client/session-state.ts', [
+  ...mutantsOf('src/proxy/client/state/session-state.ts', [
     [
       'code-changes-no-setting',
       'if (onlyReads || statement.onlySetsLocally',
@@ -237,7 +237,7 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
       ),
     ],
   ]),
-  ...mutantsOf('src/proxy/client/primary-request.ts', [
+  ...mutantsOf('src/proxy/client/route/primary-request.ts', [
     [
       'back-from-primary',
       'if (this.#showsData)',
@@ -249,7 +249,7 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/engines/sql/statement/consequences.ts', [
     ['writing-select-not-held', 'pins && mayTouchRows', "kind === 'write'", held('a function in a SELECT')],
   ]),
-  ...mutantsOf('src/proxy/client/commit-gate.ts', [
+  ...mutantsOf('src/proxy/client/state/commit-gate.ts', [
     ['failed-commit-not-held', 'step?.shape?.commits', 'false', commitWait('commit wait holds an error at COMMIT')],
     ['commit-not-held', "tag === 'COMMIT' ||", '', held('COMMIT before Flush')],
     ['error-not-held', '|| type === BACK.error', '', held('an error before Flush')],

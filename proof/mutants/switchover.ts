@@ -64,7 +64,7 @@ export const SWITCHOVER_MUTANTS: readonly SourceMutant[] = [
     ['write-gets-timeout-twice', 'wait.retry?.spentMs ?? 0', '0', FULL_POOL],
   ]),
   ...mutantsOf('src/core/read/read-failures.ts', [['read-gets-timeout-twice', 'this.#read.retry?.spentMs ?? 0', '0', FULL_POOL]]),
-  ...mutantsOf('src/engines/postgres/connections/connection-check.ts', [
+  ...mutantsOf('src/engines/postgres/connections/application/connection-check.ts', [
     [
       'early-check-counts-first',
       'await hold',

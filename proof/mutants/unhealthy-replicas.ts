@@ -74,7 +74,7 @@ export const UNHEALTHY_REPLICA_MUTANTS: readonly SourceMutant[] = [
       real('PostgreSQL a new process does not take a quiet time for lag'),
     ],
   ]),
-  ...mutantsOf('src/proxy/client/replica-read.ts', [
+  ...mutantsOf('src/proxy/client/route/replica-read.ts', [
     [
       'proxy-frees-slot-early',
       '(this.#releaseSlot = releaseSlot)',

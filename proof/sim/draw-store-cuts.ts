@@ -1,5 +1,5 @@
 /** Draws a token store like Redis: single processes lose their connection to it, and cannot report that to the store. */
-import { MARK_MS } from '../../src/core/session/store-mark.js'
+import { MARK_MS } from '../../src/core/store/store-mark.js'
 import { atOnce, plain } from './draw-situations.js'
 import { REPLICA_FIRST } from './final-reads.js'
 import { Random } from './random.js'

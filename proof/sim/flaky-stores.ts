@@ -2,7 +2,7 @@
 
 import { type CacheStore, memoryCacheStore } from '../../src/core/cache/cache-store.js'
 import type { Position } from '../../src/core/position/position.js'
-import type { TokenStore } from '../../src/core/session/token-store.js'
+import type { TokenStore } from '../../src/core/store/token-store.js'
 
 export type Trouble = 'fails' | 'hangs' | 'slow'
 

@@ -1,6 +1,6 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import type { Events } from '../../src/core/events/events.js'
-import { UNRECORDED } from '../../src/core/session/mark-writer.js'
+import { UNRECORDED } from '../../src/core/store/mark-writer.js'
 import type { SimWorld } from './sim-world.js'
 
 const NAMES = new Map<string, Map<string, string>>()

@@ -2,7 +2,7 @@
 
 import { Position } from '../../src/core/position/position.js'
 import { lineageOf } from '../../src/core/position/timeline.js'
-import { memoryTokenStore } from '../../src/core/session/token-store.js'
+import { memoryTokenStore } from '../../src/core/store/token-store.js'
 import { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
 import { incarnationOf } from '../../src/engines/simulated/position-answers.js'
 import type { Server } from '../../src/engines/simulated/server.js'

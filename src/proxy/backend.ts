@@ -10,26 +10,26 @@
  *   (`backend/balanced.ts`).
  * - **The proxy's own connections vacate a locked database.** It sees a database's lock in `pg_locks`, whoever wants
  *   to drop or copy it (`backend/vacate-database.ts`).
- * - **A client changes servers only while no answer is outstanding** (`client/router.ts`). Writes pass
+ * - **A client changes servers only while no answer is outstanding** (`client/route/router.ts`). Writes pass
  *   once, untouched. A replica's answer is held until it is whole or long, so another server can take over.
- * - **The fast path is the usual path without its waits** (`client/replica-read.ts`). A known read on a ready
+ * - **The fast path is the usual path without its waits** (`client/route/replica-read.ts`). A known read on a ready
  *   connection calls both halves of `Reading`, and makes no promise. A separate implementation would need a
  *   second copy of every check. Verdicts on texts and settings stand until something changes them; the
  *   fence and the ladder are judged for each read.
- * - **Settings are asked of the primary's session, not inferred** (`client/session-state.ts`).
+ * - **Settings are asked of the primary's session, not inferred** (`client/state/session-state.ts`).
  *   Statements and reloads only say when to ask again. No view lists custom settings, so the analysis
  *   of each read names them. A session's answer counts again when the same SETs follow the same values
- *   (`client/earlier-answers.ts`).
- * - **A transaction that has only read can move** (`client/transaction.ts`). BEGIN is deferred until
+ *   (`client/state/earlier-answers.ts`).
+ * - **A transaction that has only read can move** (`client/state/transaction.ts`). BEGIN is deferred until
  *   the primary must run a statement, and its answer is awaited. Local settings are made on the
  *   primary and asked for there. Carrying them would spare the primary four small statements, but
  *   PostGraphile computes their names, and those cannot be listed later.
- * - **A read is prepared where it runs** (`client/prepared-statements.ts`), behind the client's fence. A
+ * - **A read is prepared where it runs** (`client/state/prepared-statements.ts`), behind the client's fence. A
  *   copy names the parameter types of the original, and must have its columns (`backend/outbox.ts`). The
  *   primary gets the open statements before it runs anything, since SQL can name them.
  * - **A busy client is not idle.** While replicas serve it, the primary gets a Sync now and then
  *   (`client/heartbeat.ts`). While those are answered, the proxy answers the client's pings.
- * - **One gate holds every message that may tell of a commit** (`client/commit-gate.ts`), for commit
+ * - **One gate holds every message that may tell of a commit** (`client/state/commit-gate.ts`), for commit
  *   wait and for tokens.
  * - **Nothing is served without a living session on the primary**, where an operator locks a user out.
  *

@@ -5,8 +5,8 @@
  * uncertainty therefore keeps a read from missing `new`. Without a primary, a floor is dropped, and uncertainty fails the read.
  */
 import { describe, expect, test } from 'vitest'
-import { MARK_MS } from '../../src/core/session/store-mark.js'
-import { memoryTokenStore, type TokenStore } from '../../src/core/session/token-store.js'
+import { MARK_MS } from '../../src/core/store/store-mark.js'
+import { memoryTokenStore, type TokenStore } from '../../src/core/store/token-store.js'
 import { UNCERTAIN_HISTORY } from '../../src/core/token/history.js'
 import { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
 import { simulatedDatabase } from '../../src/engines/simulated/simulated-database.js'

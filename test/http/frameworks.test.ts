@@ -1,7 +1,7 @@
 /** What every adapter must do, on the wire: each framework's own server, real sockets, raw headers. */
 import { request } from 'node:http'
 import { afterEach, describe, expect, test } from 'vitest'
-import { memoryTokenStore } from '../../src/core/session/token-store.js'
+import { memoryTokenStore } from '../../src/core/store/token-store.js'
 import type { ExchangeOptions } from '../../src/http/exchange.js'
 import { until } from '../support/until.js'
 import type { RunningApp } from './apps/app.js'

@@ -3,7 +3,7 @@ import { createServer, type IncomingMessage, type ServerResponse } from 'node:ht
 import { connect, createServer as createHttp2Server } from 'node:http2'
 import type { AddressInfo } from 'node:net'
 import { afterEach, describe, expect, test } from 'vitest'
-import { memoryTokenStore } from '../../src/core/session/token-store.js'
+import { memoryTokenStore } from '../../src/core/store/token-store.js'
 import { EMPTY_HISTORY } from '../../src/core/token/history.js'
 import { type ExchangeOptions, tokenExchange } from '../../src/http/exchange.js'
 import { readYourWrites } from '../../src/http/node.js'

@@ -1,7 +1,7 @@
 /** What happens when servers change their roles, or number their commits in an unusual way. */
 import mysql from 'mysql2/promise'
 import { expect, onTestFinished, test } from 'vitest'
-import type { TokenStore } from '../../src/core/session/token-store.js'
+import type { TokenStore } from '../../src/core/store/token-store.js'
 import { mysqlTokenStore, type Tidemark } from '../../src/engines/mysql/index.js'
 import { type Cluster, type StartMysqlClusterOptions, startMysqlCluster } from '../../src/testing/index.js'
 import { portOf, until, withPort } from '../support/database.js'

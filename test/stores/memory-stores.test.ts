@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { memoryCacheStore } from '../../src/core/cache/cache-store.js'
-import { memoryTokenStore } from '../../src/core/session/token-store.js'
+import { memoryTokenStore } from '../../src/core/store/token-store.js'
 import { ConfigurationError } from '../../src/core/support/errors.js'
 import { describeCacheStore } from './cache-store-contract.js'
 import { describeTokenStore } from './token-store-contract.js'

@@ -1,7 +1,7 @@
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { Position } from '../../src/core/position/position.js'
-import type { TokenStore } from '../../src/core/session/token-store.js'
+import type { TokenStore } from '../../src/core/store/token-store.js'
 import { ConfigurationError } from '../../src/core/support/errors.js'
 import { type PrimaryQuery, postgresTokenStore } from '../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'

@@ -2,7 +2,7 @@
 import fc from 'fast-check'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { Position } from '../../src/core/position/position.js'
-import type { TokenStore } from '../../src/core/session/token-store.js'
+import type { TokenStore } from '../../src/core/store/token-store.js'
 
 export interface StoreOptions {
   readonly maxUsers?: number

@@ -1,6 +1,6 @@
 /** Reads PostgreSQL's catalog on a plain client, for tests of the statement analysis. */
 import type pg from 'pg'
-import { catalogQuery } from '../../../src/engines/postgres/statement/catalog-query.js'
+import { catalogQuery } from '../../../src/engines/postgres/statement/catalog/catalog-query.js'
 import {
   analyse,
   Catalog,

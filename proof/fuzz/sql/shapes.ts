@@ -3,9 +3,9 @@ import { isDeepStrictEqual } from 'node:util'
 import fc from 'fast-check'
 import { analyse as analyseMysql } from '../../../src/engines/mysql/statement/analyse.js'
 import { shapeOf as mysqlShapeOf } from '../../../src/engines/mysql/statement/shape.js'
-import { analyse } from '../../../src/engines/postgres/statement/analyse.js'
 import type { StatementCache } from '../../../src/engines/postgres/statement/index.js'
-import { holdsForAllValues, shapeOf } from '../../../src/engines/postgres/statement/shape.js'
+import { analyse } from '../../../src/engines/postgres/statement/text/analyse.js'
+import { holdsForAllValues, shapeOf } from '../../../src/engines/postgres/statement/text/shape.js'
 import type { Finding, Tally } from '../target.js'
 
 /** Each `?` becomes a value. */

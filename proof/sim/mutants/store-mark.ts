@@ -1,16 +1,16 @@
-/** Mutants of the four rules in `core/session/store-mark.ts`. */
+/** Mutants of the four rules in `core/store/store-mark.ts`. */
 import type { Focus } from '../focus.js'
 import type { Mutant } from './mutant.js'
 
-const WRITER = 'src/core/session/mark-writer.js'
-const READER = 'src/core/session/mark-reader.js'
+const WRITER = 'src/core/store/mark-writer.js'
+const READER = 'src/core/store/mark-reader.js'
 const focus: Focus = { store: true, faults: ['store-cut'] }
 
 export const STORE_MARK_MUTANTS: readonly Mutant[] = [
   {
     name: 'unstored-write-sets-no-mark',
     breaks: 'a write that the token store lacks is acknowledged without a mark',
-    edits: [{ file: 'src/core/session/stored-positions.js', find: 'await this.#writer?.cover();', replace: '' }],
+    edits: [{ file: 'src/core/store/stored-positions.js', find: 'await this.#writer?.cover();', replace: '' }],
     focus,
   },
   {

@@ -43,7 +43,7 @@
  * - `core/cache/fenced-cache.ts` needs the primary's present position, because writes do not wait for caches.
  * - `engines/postgres` and `engines/mysql` publish the entries: `server/entries.ts`, `connections/entry-board.ts`.
  * - `engines/sql/pool/held-rows.ts` holds a write's rows. `engines/sql/admin/entry-findings.ts` serves `tidemark status`.
- * - `proxy/client/commit-gate.ts` holds the proxy's messages. `proxy/client/bookmarks.ts` makes each client a caller.
+ * - `proxy/client/state/commit-gate.ts` holds the proxy's messages. `proxy/client/state/bookmarks.ts` makes each client a caller.
  */
 
 import type { Target } from '../cluster/target.js'

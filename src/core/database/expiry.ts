@@ -2,7 +2,7 @@
 
 import type { Cluster } from '../cluster/cluster.js'
 import { Position } from '../position/position.js'
-import type { StoredPositions } from '../session/stored-positions.js'
+import type { StoredPositions } from '../store/stored-positions.js'
 import type { Clock, Timer } from '../support/clock.js'
 
 const INTERVAL_MS = 60_000

@@ -8,7 +8,7 @@
  *
  * **Whatever is not understood marks everything:** the log from before this object, a change of unknown tables, and a
  * change of the schema. If the log has not been read up to the answered position, the read needs that position itself. After
- * any program's DDL, the engine maps files and statements to tables anew (`engines/postgres/connections/table-log.ts`).
+ * any program's DDL, the engine maps files and statements to tables anew (`engines/postgres/connections/internal/table-log.ts`).
  */
 
 import type { LogPart } from '../execution/log-part.js'

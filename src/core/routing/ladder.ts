@@ -28,7 +28,7 @@
  *   because a node may have lost data. With `remoteApply`, Tidemark still counts for itself: the server
  *   may count standbys that are not in the list of nodes.
  * - **Scopes:** a read needs its scopes' marks and the mark for everything (`core/token/scope.ts`,
- *   `statement/table-scopes.ts`). Collisions and folding only ever ask for more.
+ *   `statement/catalog/table-scopes.ts`). Collisions and folding only ever ask for more.
  * - **The session cache** serves a value only if its position includes the fence
  *   (`core/routing/session-cache.ts`, `core/read/own-values.ts`).
  */

@@ -2,12 +2,12 @@ import { describe, expect, test } from 'vitest'
 import { listen, SECRET, T1, T2 } from '../../../test/core/fixtures.js'
 import { MAX_OFFSET, Position } from '../position/position.js'
 import { enterRead } from '../read/read-form.js'
+import { StoredPositions } from '../store/stored-positions.js'
+import { memoryTokenStore, type TokenStore } from '../store/token-store.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { TokenCodec } from '../token/codec.js'
 import { EMPTY_HISTORY, sameHistory, UNCERTAIN_HISTORY } from '../token/history.js'
 import { Session, type SessionContext, type SessionOptions, type Tokens } from './session.js'
-import { StoredPositions } from './stored-positions.js'
-import { memoryTokenStore, type TokenStore } from './token-store.js'
 
 const at = (offset: number, timeline = T1) => Position.at(timeline, BigInt(offset))
 

@@ -1,9 +1,9 @@
 import type { Position } from '../position/position.js'
+import type { StoredPositions } from '../store/stored-positions.js'
 import type { Clock } from '../support/clock.js'
 import type { TokenCodec } from '../token/codec.js'
 import type { Guarantee } from '../token/history.js'
 import type { IgnoredTokens } from './ignored-tokens.js'
-import type { StoredPositions } from './stored-positions.js'
 import type { PositionAfter } from './timed-floor.js'
 
 /** What all sessions of one database share. `S`: the class of the sessions. */

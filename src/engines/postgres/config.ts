@@ -1,6 +1,6 @@
 /** The configuration of Tidemark for PostgreSQL. */
 import type pg from 'pg'
-import type { TokenStore } from '../../core/session/token-store.js'
+import type { TokenStore } from '../../core/store/token-store.js'
 import { type AuthorityFunction, DEFAULTS, type MonitorOptions, type SqlConfig, type SqlNodeOptions } from '../sql/config.js'
 import type { SqlNodeSpec } from '../sql/node-specs.js'
 import type { PostgresTokenStoreFactory } from './tables/postgres-token-store.js'

@@ -2,7 +2,7 @@
 import type pg from 'pg'
 import type { SqlTypes } from '../sql/statement/sql-types.js'
 import type { PostgresNodeSpec } from './config.js'
-import type { Lease } from './connections/lease.js'
+import type { Lease } from './connections/application/lease.js'
 import type { PostgresNode } from './connections/postgres-node.js'
 import type { QueryInput } from './driver/driver.js'
 import type { Classified } from './statement/classified.js'

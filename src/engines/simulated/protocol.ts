@@ -4,7 +4,7 @@ import type { Decision } from '../../core/cluster/cluster.js'
 import type { ShownEntry } from '../../core/commit-wait/entry.js'
 import type { LogPart } from '../../core/execution/log-part.js'
 import type { Executed } from '../../core/position/timeline.js'
-import type { Mark } from '../../core/session/store-mark.js'
+import type { Mark } from '../../core/store/store-mark.js'
 import type { MarkAction } from './mark-table.js'
 
 export type Statement =

@@ -5,7 +5,7 @@ import { DATABASE_OPTIONS, type DatabaseConfig } from '../../core/database/datab
 import type { NodeStatus } from '../../core/database/node-status.js'
 import { otherRegion, remoteRegionConfig } from '../../core/database/other-region.js'
 import type { SessionOptions, Tokens } from '../../core/session/session.js'
-import type { TokenStore } from '../../core/session/token-store.js'
+import type { TokenStore } from '../../core/store/token-store.js'
 import type { Clock } from '../../core/support/clock.js'
 import { having, object } from '../../core/support/kinds.js'
 import { checkOptions, type Kind, type Kinds } from '../../core/support/options.js'

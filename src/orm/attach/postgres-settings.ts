@@ -1,5 +1,5 @@
 /** The settings of a PostgreSQL connection that a reader must share with its writer: see `reader-refusals.ts`. */
-import type { Lease } from '../../engines/postgres/connections/lease.js'
+import type { Lease } from '../../engines/postgres/connections/application/lease.js'
 import { sendAndWait } from '../../engines/postgres/driver/driver.js'
 import { OWN_TYPES } from '../../engines/postgres/server/own-types.js'
 import { isSameValue, type RunRowQuery, sampleSettings } from '../../engines/postgres/server/settings-sample.js'

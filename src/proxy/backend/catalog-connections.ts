@@ -4,7 +4,7 @@
  * connection is not certain, and the primary serves what depends on it.
  */
 
-import { lastRows } from '../../engines/postgres/connections/kept-plan.js'
+import { lastRows } from '../../engines/postgres/connections/identify/kept-plan.js'
 import { inDatabase } from '../../engines/postgres/driver/client-config.js'
 import type { Driver } from '../../engines/postgres/driver/driver.js'
 import { OwnConnection, type OwnQueryOptions } from '../../engines/postgres/driver/own-connection.js'

@@ -2,7 +2,7 @@
 import { destinationOf } from '../../engines/postgres/driver/client-config.js'
 import type { Driver } from '../../engines/postgres/driver/driver.js'
 import { CatalogClassifier } from '../../engines/postgres/statement/catalog-classifier.js'
-import type { CatalogSource } from '../../engines/postgres/statement/knowledge.js'
+import type { CatalogSource } from '../../engines/postgres/statement/watch/knowledge.js'
 import { CatalogConnections } from './catalog-connections.js'
 import type { ProxyDatabase } from './connector.js'
 import type { ProxyNode } from './engine.js'

@@ -13,7 +13,7 @@ export interface Context {
   readonly catalogs: Catalogs
   readonly serverSettings: ServerSettings
   readonly lockWaits: LockWaits
-  /** How many reads were sent to a replica without any wait (`client/replica-read.ts`). */
+  /** How many reads were sent to a replica without any wait (`client/route/replica-read.ts`). */
   readonly fastPath: { reads: number }
   /** Writes that were committed, and writes whose answer was lost. The core does not see them pass. */
   readonly writes: { certain: number; uncertain: number }

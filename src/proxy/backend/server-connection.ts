@@ -52,7 +52,7 @@ export class ServerConnection implements SocketLease {
   /** Set by the check (`connector.ts`). */
   incarnation = ''
   writes: string | undefined
-  /** Whether a pooler stands before the server. `client/router.ts` has the rule for that. */
+  /** Whether a pooler stands before the server. `client/route/router.ts` has the rule for that. */
   isPooled = false
   status: number = STATUS.idle
   /** Without one, everything but the answers to {@link query} is dropped. */

@@ -1,6 +1,6 @@
 /** What all clients share about the servers' settings: their names, and whether a server has reloaded its files. */
 import type { Node } from '../../core/node/node.js'
-import { SETTABLE_NAMES, shapesAnswers } from '../../engines/postgres/server/settings.js'
+import { SETTABLE_NAMES, shapesAnswers } from '../../engines/postgres/statement/catalog/settings.js'
 import type { ProxyDatabase } from './connector.js'
 
 /** While reads arrive, a server is asked this often. */

@@ -10,7 +10,7 @@
  */
 import type { Timer } from '../../core/support/clock.js'
 import { STATUS } from '../wire/index.js'
-import type { Client } from './client.js'
+import type { Client } from './state/client.js'
 
 /** A balancer's limit cannot be asked for. It is assumed to be well above this. */
 const MAX_INTERVAL_MS = 1_000

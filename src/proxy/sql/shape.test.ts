@@ -1,6 +1,6 @@
 import { beforeAll, describe, expect, test } from 'vitest'
 import { loadParser } from '../../engines/postgres/statement/index.js'
-import { parse } from '../../engines/postgres/statement/parser.js'
+import { parse } from '../../engines/postgres/statement/text/parser.js'
 import { withoutValues } from '../../engines/postgres/without-values.js'
 import { shapeOf, UNKNOWN } from './shape.js'
 

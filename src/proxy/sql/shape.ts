@@ -4,7 +4,7 @@
  */
 import { LRUCache } from 'lru-cache'
 import { STATEMENT_CACHE_DEFAULTS } from '../../engines/postgres/statement/index.js'
-import { MAX_SHORTENED } from '../../engines/postgres/statement/long-text.js'
+import { MAX_SHORTENED } from '../../engines/postgres/statement/text/long-text.js'
 import { withoutValues } from '../../engines/postgres/without-values.js'
 import { skim } from '../../engines/sql/statement/skim.js'
 import { COMMIT_WAIT, GUARANTEE, GUARANTEES, isOwnShow, type Misuse, type OwnShow, SETTABLE, TOKEN } from './own-settings.js'

@@ -1,8 +1,8 @@
 /** A token store in Redis: it keeps the position of each user's last writes, for all processes and devices. */
 
 import { Position } from '../../core/position/position.js'
-import { DEFAULT_RETAIN_MS, type TokenStore } from '../../core/session/token-store.js'
 import { userKey } from '../../core/session/user-key.js'
+import { DEFAULT_RETAIN_MS, type TokenStore } from '../../core/store/token-store.js'
 import { number } from '../../core/support/kinds.js'
 import { checkOptions, type Kinds } from '../../core/support/options.js'
 import { unprefixedClient } from './ioredis-prefix.js'

@@ -3,7 +3,7 @@
 import type { DatabaseConfig } from '../../core/database/database-config.js'
 import type { Role } from '../../core/position/timeline.js'
 import type { Session, SessionOptions, Tokens } from '../../core/session/session.js'
-import type { TokenStore } from '../../core/session/token-store.js'
+import type { TokenStore } from '../../core/store/token-store.js'
 import type { Cluster, StartMysqlClusterOptions } from '../../testing/index.js'
 
 export const ENGINE_NAMES = ['postgres', 'mysql', 'mariadb'] as const

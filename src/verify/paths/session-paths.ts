@@ -1,5 +1,5 @@
 /** Test paths for different ways to use a session: by `db.pool`, in transactions, with monotonic reads, on another device. */
-import { withoutMark } from '../../core/session/token-store.js'
+import { withoutMark } from '../../core/store/token-store.js'
 import type { ToolDatabase } from '../engines/tool-engine.js'
 import type { Client, Path } from '../path.js'
 import type { PathContext } from './path-context.js'

@@ -4,7 +4,7 @@
  */
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import { LostWriteError } from '../../../src/core/execution/errors.js'
-import { parseTimelineHistory } from '../../../src/engines/postgres/connections/timeline-history.js'
+import { parseTimelineHistory } from '../../../src/engines/postgres/connections/internal/timeline-history.js'
 import type { PostgresSession, Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.js'
 import { DEFAULT_LADDER, Position, TokenCodec } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'

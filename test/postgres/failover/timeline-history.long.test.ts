@@ -7,7 +7,7 @@ import {
   parseTimelineHistory,
   readTimelineHistory,
   type TimelineHistory,
-} from '../../../src/engines/postgres/connections/timeline-history.js'
+} from '../../../src/engines/postgres/connections/internal/timeline-history.js'
 import type { Driver } from '../../../src/engines/postgres/driver/driver.js'
 import { parseLsn } from '../../../src/engines/postgres/server/lsn.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'

@@ -1,6 +1,6 @@
 /**
  * The messages that each kind of statement sends. The guarantee depends on their order, and on which of them share a Sync.
- * `messages.txt` has one line for each round trip. Read every change of it against `send/plan.ts`.
+ * `messages.txt` has one line for each round trip. Read every change of it against `driver/plan.ts`.
  */
 import net from 'node:net'
 import type pg from 'pg'

@@ -1,4 +1,4 @@
-/** Rules of `send/plan.ts` that no other test shows. `npm run mutants` shows that a test fails without its rule. */
+/** Rules of `driver/plan.ts` that no other test shows. `npm run mutants` shows that a test fails without its rule. */
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { appliedOn, primary } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'

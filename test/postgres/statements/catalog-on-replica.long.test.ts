@@ -1,7 +1,7 @@
 /** A replica computes the catalog's fingerprint in the primary's place, but only while it has the primary's commits. */
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
-import { fingerprintSelect } from '../../../src/engines/postgres/statement/fingerprint-query.js'
 import { NameList } from '../../../src/engines/postgres/statement/index.js'
+import { fingerprintSelect } from '../../../src/engines/postgres/statement/watch/fingerprint-query.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { changed, clientOf, proxyOf, servedBy } from '../../proxy/fixtures.js'
 import { NEVER_STUCK, openDatabase } from '../../support/database.js'

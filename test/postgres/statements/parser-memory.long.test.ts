@@ -12,7 +12,7 @@ if (isMissing) console.warn('Skipped the memory of the parser: Node 24 is not in
 
 /** V8 optimizes synchronously here, so that the result does not depend on the speed of its background threads. */
 async function runWithParser(program: string, flags: string[] = []) {
-  const parser = pathToFileURL(join(await compiledTree(), 'src/engines/postgres/statement/parser.js'))
+  const parser = pathToFileURL(join(await compiledTree(), 'src/engines/postgres/statement/text/parser.js'))
   const source = `import { loadParser, parse, parserReplacement } from '${parser}'\n${program}`
   const { stdout } = await promisify(execFile)(NODE_24, ['--wasm-sync-tier-up', ...flags, '--input-type=module', '-e', source])
   return JSON.parse(stdout)

@@ -7,8 +7,8 @@
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { catalogFor, readCatalog } from '../../../proof/fuzz/sql/read-catalog.js'
-import { analyse } from '../../../src/engines/postgres/statement/analyse.js'
 import { buildCatalog, type CatalogRow, loadParser, tableScopes } from '../../../src/engines/postgres/statement/index.js'
+import { analyse } from '../../../src/engines/postgres/statement/text/analyse.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 
 // Created by the owner of all objects, who is no superuser. So row security applies.

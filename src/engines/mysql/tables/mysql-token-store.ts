@@ -8,7 +8,7 @@
  * primary in between. Rows of other reigns count as unknown, so such a user reads from the primary once.
  */
 import type { Position } from '../../../core/position/position.js'
-import type { TokenStore } from '../../../core/session/token-store.js'
+import type { TokenStore } from '../../../core/store/token-store.js'
 import { quotedTable } from '../../sql/tables/table-name.js'
 import {
   MISSING,

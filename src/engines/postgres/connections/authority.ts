@@ -20,7 +20,7 @@ import { patroniAuthority } from '../server/patroni-authority.js'
 import { PLAIN_CHECK, SYSTEM } from '../server/plain-queries.js'
 import { type CheckRow, isSameStart, type ServerStart, startOf } from '../server/position-query.js'
 import { splitList, splitUrls } from '../split-urls.js'
-import { REFUSALS } from './identifier.js'
+import { REFUSALS } from './identify/identifier.js'
 
 const HTTP = /^https?:/i
 

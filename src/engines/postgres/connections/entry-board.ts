@@ -1,8 +1,8 @@
 /** Keeps this process's entry of commit wait on its connection for position queries. */
 import type { EntryBoard } from '../../../core/commit-wait/entry.js'
 import { entriesIn, SHOW_ENTRY, SHOWN_ENTRIES, serverOf } from '../server/entries.js'
-import { runInternalQuery } from './latest-query.js'
-import type { OwnLease } from './lease.js'
+import type { OwnLease } from './application/lease.js'
+import { runInternalQuery } from './internal/latest-query.js'
 import type { PostgresNode } from './postgres-node.js'
 
 const LOOK = `SELECT ${SHOWN_ENTRIES} AS shown`

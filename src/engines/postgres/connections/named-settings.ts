@@ -8,8 +8,8 @@ import type { OperatorLog } from '../../../core/events/operator-log.js'
 import type { Node } from '../../../core/node/node.js'
 import { isSameValue } from '../server/settings-sample.js'
 import type { SettingsCheck, SettingsObstacle } from '../statement/catalog-classifier.js'
-import { UNKNOWN_SETTINGS_WARNING } from '../statement/session-use.js'
-import type { SettingsWatch } from './settings-watch.js'
+import { UNKNOWN_SETTINGS_WARNING } from '../statement/text/session-use.js'
+import type { SettingsWatch } from './identify/settings-watch.js'
 
 /** A read that names a setting beyond these runs on the primary. */
 const MAX_NAMES = 1_000

@@ -4,7 +4,7 @@ import type { OperatorLog } from '../../../core/events/operator-log.js'
 import type { Node } from '../../../core/node/node.js'
 import { inBackground } from '../../../core/support/in-background.js'
 import { isServerError } from '../driver/driver-errors.js'
-import { BALANCING_PGPOOL, isBalancingPgpool } from './pgpool.js'
+import { BALANCING_PGPOOL, isBalancingPgpool } from './identify/pgpool.js'
 import type { PostgresNode } from './postgres-node.js'
 
 /** Bounded, because the probe itself may be what makes an unknown pooler close the connection. */

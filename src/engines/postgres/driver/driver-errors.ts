@@ -2,7 +2,7 @@
 
 import type { RerouteReason } from '../../../core/events/events.js'
 import { ServerReplacedError } from '../server/answerer.js'
-import { codeOf } from '../statement/error-code.js'
+import { codeOf } from '../statement/catalog/error-code.js'
 
 export const UNDEFINED_TABLE = '42P01'
 export const QUERY_CANCELED = '57014'

@@ -6,7 +6,7 @@ import type pg from 'pg'
 import { type Callback, callBack } from '../../sql/pool/callback.js'
 import type { QueryInput } from '../driver/driver.js'
 import { isSubmittable } from '../driver/submittable.js'
-import { cancelByVirtualPid } from './virtual-pid.js'
+import { cancelByVirtualPid } from '../send/virtual-pid.js'
 
 type Query = (this: pg.Client, ...args: unknown[]) => unknown
 

@@ -1,12 +1,12 @@
 /** The lease (the use of one connection) that a client holds from one statement to the next. */
 
-import type { Lease } from '../connections/lease.js'
-import type { Pooler } from '../connections/pooler.js'
+import type { Lease } from '../connections/application/lease.js'
+import type { Pooler } from '../connections/identify/pooler.js'
 import type { Connection } from '../driver/driver.js'
 import type { InternalQueries } from '../server/internal-queries.js'
 import type { ServerIdentity } from '../server/position-query.js'
 import type { SearchPath, StateUse } from '../statement/index.js'
-import type { SequenceUse } from '../statement/session-use.js'
+import type { SequenceUse } from '../statement/text/session-use.js'
 
 /**
  * Wraps the lease of a client that keeps its connection. The code that sends a statement calls `release` after each

@@ -2,7 +2,7 @@
 import type { Database } from '../../../core/database/database.js'
 import { ConfigurationError } from '../../../core/support/errors.js'
 import type { PostgresNodeSpec } from '../config.js'
-import type { Lease } from '../connections/lease.js'
+import type { Lease } from '../connections/application/lease.js'
 import type { PostgresNode } from '../connections/postgres-node.js'
 import { CREATE_REGION_TABLE } from './region-table.js'
 import { lacksPositions, NEEDS_RULE, SUBSCRIPTIONS, type Subscription, WITHOUT_RULE, type WithoutRule } from './subscriptions.js'

@@ -8,7 +8,7 @@
 
 import type { Executor } from '../../../core/database/executor.js'
 import type { Node } from '../../../core/node/node.js'
-import type { Lease } from '../connections/lease.js'
+import type { Lease } from '../connections/application/lease.js'
 import type { PostgresNode } from '../connections/postgres-node.js'
 import { BlockedReadError } from '../driver/driver-errors.js'
 

@@ -9,8 +9,8 @@
  * goes with a COMMIT in front. The session is never idle in between.
  */
 import type pg from 'pg'
-import type { Lease } from '../connections/lease.js'
-import type { PooledRow } from '../connections/pooler.js'
+import type { Lease } from '../connections/application/lease.js'
+import type { PooledRow } from '../connections/identify/pooler.js'
 import { hasAllAnswers, type QueryInput, statementText } from '../driver/driver.js'
 import { type Given, sendPlan } from '../driver/send-plan.js'
 import type { Plan, Reply } from '../driver/steps.js'

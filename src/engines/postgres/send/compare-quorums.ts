@@ -1,7 +1,7 @@
 /** Compares the write policy with the server's own settings. */
 import type { Database } from '../../../core/database/database.js'
 import type { PostgresNodeSpec } from '../config.js'
-import type { Lease } from '../connections/lease.js'
+import type { Lease } from '../connections/application/lease.js'
 import type { PostgresNode } from '../connections/postgres-node.js'
 import { standbysWaitedFor } from './remote-apply.js'
 

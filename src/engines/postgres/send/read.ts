@@ -1,14 +1,14 @@
 /** Sends one read that holds no connection afterwards, with the position queries that its form needs. */
 import type pg from 'pg'
 import type { ReadAnswer, ReadForm } from '../../../core/read/read-form.js'
-import type { PooledRow } from '../connections/pooler.js'
+import type { PooledRow } from '../connections/identify/pooler.js'
 import type { QueryInput } from '../driver/driver.js'
+import type { Fetches } from '../driver/plan.js'
 import type { Reply } from '../driver/steps.js'
 import { ServerReplacedError } from '../server/answerer.js'
 import { boundIn } from '../server/read-bound.js'
 import type { Statement } from '../statement/index.js'
 import { finish, type Sending } from './interrupt.js'
-import type { Fetches } from './plan.js'
 import { checkedIn, commitIn, sendStatement } from './send.js'
 import { shortQueriesOf } from './short-answer.js'
 

@@ -10,7 +10,7 @@
  * pipelined behind a SET that fails, it would commit without the standbys.
  */
 import type { Clock, Timer } from '../../../core/support/clock.js'
-import { type Lease, PooledLease } from '../connections/lease.js'
+import { type Lease, PooledLease } from '../connections/application/lease.js'
 import type { PostgresNode } from '../connections/postgres-node.js'
 import { destroy, type QueryInput, sendAndWait } from '../driver/driver.js'
 import { timeoutOf } from '../driver/query-timeout.js'

@@ -2,11 +2,12 @@
 import type pg from 'pg'
 import { Position } from '../../../core/position/position.js'
 import type { Observation } from '../../../core/position/timeline.js'
-import type { Lease } from '../connections/lease.js'
-import type { PooledRow } from '../connections/pooler.js'
+import type { Lease } from '../connections/application/lease.js'
+import type { PooledRow } from '../connections/identify/pooler.js'
 import { hasAllAnswers, type QueryCallback, send } from '../driver/driver.js'
 import { breaksConnection } from '../driver/driver-errors.js'
 import { queryClassOf } from '../driver/driver-query.js'
+import { type Facts, mayKeepLocks, needsNoPlan, ownBeginOf, planFor, planPositionQuery } from '../driver/plan.js'
 import type { Given } from '../driver/send-plan.js'
 import { type Plan, Reply } from '../driver/steps.js'
 import { ServerReplacedError } from '../server/answerer.js'
@@ -17,7 +18,6 @@ import { type CheckRow, identityOf, observationOf, type PositionRow } from '../s
 import { boundIn } from '../server/read-bound.js'
 import type { Statement } from '../statement/index.js'
 import { sendCheckedBegin } from './checked-begin.js'
-import { type Facts, mayKeepLocks, needsNoPlan, ownBeginOf, planFor, planPositionQuery } from './plan.js'
 import { sendAndIdentify, shortQueriesOf } from './short-answer.js'
 
 export interface Sendable extends Given, Pick<Facts, 'fetches'>, Partial<Pick<Facts, 'isGuarded' | 'needs' | 'settings'>> {

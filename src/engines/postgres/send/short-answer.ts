@@ -15,8 +15,8 @@
  *
  * Callers compare the incarnation with the expected one, as for any answer through a pooler.
  */
-import type { Lease } from '../connections/lease.js'
-import type { PooledRow } from '../connections/pooler.js'
+import type { Lease } from '../connections/application/lease.js'
+import type { PooledRow } from '../connections/identify/pooler.js'
 import { type Given, sendPlan } from '../driver/send-plan.js'
 import type { Plan, Reply } from '../driver/steps.js'
 import type { ShortQueries, ShortRow } from '../server/internal-queries.js'

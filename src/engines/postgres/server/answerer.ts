@@ -1,4 +1,4 @@
-/** Tells whether an answer is from the expected server. `connections/pooler.ts` says why another one may answer. */
+/** Tells whether an answer is from the expected server. `connections/identify/pooler.ts` says why another one may answer. */
 
 /** The session on the server that has answered through the pooler. */
 export interface Answerer {

@@ -7,7 +7,7 @@
  * statement only after the first has succeeded.
  */
 
-import { codeOf } from '../statement/error-code.js'
+import { codeOf } from '../statement/catalog/error-code.js'
 import { FUNCTION_SCHEMA } from './grants.js'
 import { CHECK_QUERY, type IdentifiedServer, type InternalQuery, identifyServer, type RunQuery } from './internal-queries.js'
 

@@ -1,7 +1,7 @@
 /**
  * The statements that reset a connection for its next user: the parts of `DISCARD ALL`, in the order of PostgreSQL's
  * manual. `DISCARD ALL` itself would also drop the driver's prepared statements. To prepare them again costs more than the
- * whole reset. `DISCARD SEQUENCES` is left out too, because it uses up cached ids (`connections/lease.ts`).
+ * whole reset. `DISCARD SEQUENCES` is left out too, because it uses up cached ids (`connections/application/lease.ts`).
  */
 import type { OwnSql } from './own-sql.js'
 import { BOOL } from './own-types.js'

@@ -1,8 +1,8 @@
 import { beforeAll, expect, test } from 'vitest'
-import { analyse } from './analyse.js'
-import { buildCatalog, emptyCatalog } from './catalog.js'
-import { loadParser } from './parser.js'
+import { buildCatalog, emptyCatalog } from './catalog/catalog.js'
 import { ClassifiedStatement, StatementCache } from './statement-cache.js'
+import { analyse } from './text/analyse.js'
+import { loadParser } from './text/parser.js'
 
 beforeAll(loadParser)
 

@@ -1,6 +1,6 @@
 /** The statements on the token store's mark: see `engines/sql/tables/mark-row.ts`. */
 
-import { MARK_MS } from '../../../core/session/store-mark.js'
+import { MARK_MS } from '../../../core/store/store-mark.js'
 import { ConfigurationError } from '../../../core/support/errors.js'
 import type { MarkTable } from '../../sql/tables/mark-row.js'
 import { type PrimaryQuery, type TableSetUp, withTable } from '../../sql/tables/table-token-store.js'

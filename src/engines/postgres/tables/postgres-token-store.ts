@@ -7,7 +7,7 @@
  */
 
 import type { Position } from '../../../core/position/position.js'
-import type { TokenStore } from '../../../core/session/token-store.js'
+import type { TokenStore } from '../../../core/store/token-store.js'
 import {
   type PrimaryQuery,
   type TableSetUp,

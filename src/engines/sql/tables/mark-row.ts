@@ -1,8 +1,8 @@
-/** The row of `core/session/store-mark.ts` in an SQL table, as far as it is the same in all dialects. */
+/** The row of `core/store/store-mark.ts` in an SQL table, as far as it is the same in all dialects. */
 import { hostname } from 'node:os'
 import type { OperatorLog } from '../../../core/events/operator-log.js'
 import { Position } from '../../../core/position/position.js'
-import { type Mark, type MarkRow, UNAVAILABLE, type Unavailable } from '../../../core/session/store-mark.js'
+import { type Mark, type MarkRow, UNAVAILABLE, type Unavailable } from '../../../core/store/store-mark.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { describeError } from '../../../core/support/describe-error.js'
 import { ConfigurationError } from '../../../core/support/errors.js'

@@ -10,8 +10,8 @@
  */
 
 import { Position } from '../../../core/position/position.js'
-import { DEFAULT_RETAIN_MS, type TokenStore } from '../../../core/session/token-store.js'
 import { userKey } from '../../../core/session/user-key.js'
+import { DEFAULT_RETAIN_MS, type TokenStore } from '../../../core/store/token-store.js'
 import { batched } from '../../../core/support/batched.js'
 import { ConfigurationError } from '../../../core/support/errors.js'
 import { number } from '../../../core/support/kinds.js'

@@ -1,0 +1,113 @@
+/**
+ * The connections of one pool that are being reset, and the caller who waits for one.
+ *
+ * To the application such a connection is idle: it has released it. A plain pool would give it to the next caller. So
+ * that caller waits a moment for the reset, and opens no second connection. A reset is also quicker than connecting.
+ */
+import type { Clock } from '../../../../core/support/clock.js'
+import { settleWithin } from '../../../../core/support/settle-within.js'
+import { type Connection, destroy } from '../../driver/driver.js'
+import type { PoolMode } from '../identify/pool-mode.js'
+import type { PooledLease } from './lease.js'
+import { renewClient } from './lent-client.js'
+import { resetPooled } from './pooled-reset.js'
+import { resetDirect } from './reset-connection.js'
+import type { SetUps } from './set-up.js'
+
+/** A caller waits at most this long for a reset. It may hang on a lock, which is not the caller's concern (rule 11). */
+const WAIT_MS = 50
+
+type ProbeMode = (connection: Connection) => Promise<PoolMode>
+
+export class Resets {
+  readonly #setUps: SetUps
+  readonly #clock: Clock
+  readonly #timeoutMs: number
+  readonly #probeMode: ProbeMode
+  readonly #running = new Set<Promise<void>>()
+  /** Lets the waiting caller go on. */
+  #endWait: (() => void) | undefined
+
+  constructor(setUps: SetUps, clock: Clock, timeoutMs: number, probeMode: ProbeMode) {
+    this.#setUps = setUps
+    this.#clock = clock
+    this.#timeoutMs = timeoutMs
+    this.#probeMode = probeMode
+  }
+
+  /** How many connections are being reset. */
+  get size(): number {
+    return this.#running.size
+  }
+
+  /**
+   * Clears the state that the last caller left on the connection: settings, locks, temporary tables. Then calls
+   * `release`, and lets the waiting caller go on.
+   *
+   * `release` must close the connection if it was not reset. That is so if the reset fails or takes too long, or if
+   * the application's set-up cannot be repeated. It is also so if a transaction is open through a pooler that is not
+   * known to be in session mode: the pooler then discards that session.
+   */
+  begin(lease: PooledLease, release: (isReset: boolean) => void): void {
+    const { connection, tag, isReset: hasTravelled } = lease
+    lease.isReset = false
+    const mayShareSession = tag.pooler !== undefined && tag.pooler.mode !== 'session'
+    if (!this.#setUps.canRepeat || (mayShareSession && connection.getTransactionStatus?.() !== 'I')) {
+      release(false)
+      return
+    }
+    if (hasTravelled && this.#setUps.isEmpty) {
+      renewClient(connection)
+      release(true)
+      return
+    }
+    const reset = settleWithin(this.#clock, this.#timeoutMs, () => this.#renew(lease, hasTravelled)).then(result => {
+      const isReset = 'value' in result && result.value
+      if (!('value' in result)) destroy(connection)
+      this.#running.delete(reset)
+      release(isReset)
+      this.endWait()
+    })
+    this.#running.add(reset)
+  }
+
+  /** Calls `goOn` once: when a reset has ended, when that takes too long, or at {@link endWait}. */
+  wait(goOn: () => void): void {
+    this.endWait()
+    const timer = this.#clock.setTimer(() => this.endWait(), WAIT_MS, { keepAlive: true })
+    this.#endWait = () => {
+      this.#endWait = undefined
+      timer.cancel()
+      goOn()
+    }
+  }
+
+  /** Lets the waiting caller go on, if there is one. */
+  endWait(): void {
+    this.#endWait?.()
+  }
+
+  /** Resolves when the connections that are being reset now have been given back. */
+  async ended(): Promise<void> {
+    await Promise.all(this.#running)
+  }
+
+  /** Resolves to whether the connection can be used again. */
+  async #renew({ connection, tag }: PooledLease, hasTravelled: boolean): Promise<boolean> {
+    const { pooler, parameters } = tag
+    if (pooler !== undefined) await pooler.learnMode(() => this.#probeMode(connection))
+
+    const ownsSession = pooler?.mode !== 'transaction'
+    if (!ownsSession && !parameters?.areChanged) return true
+
+    if (ownsSession && !hasTravelled) {
+      if (pooler === undefined) await resetDirect(connection, tag)
+      else if (!(await resetPooled(connection, tag.resetPlan))) return false
+    }
+    if (parameters !== undefined) await parameters.restore()
+
+    renewClient(connection)
+    if (!this.#setUps.isEmpty) await this.#setUps.repeat(connection)
+    return true
+  }
+}

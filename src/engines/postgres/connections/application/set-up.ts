@@ -1,0 +1,137 @@
+/**
+ * Repeats the application's set-up of a connection after a reset. Applications set up each new connection in a
+ * `connect` listener or in `onConnect`: `SET search_path`, for example. After a reset the connection is like new. So
+ * the same listeners and hooks are called again.
+ *
+ * Recording the statements of a listener and sending them again would not be enough. A listener may wait for an
+ * answer, or for a secret, before it sends more. `repeated-set-up.ts` does that only to keep a listener from looping.
+ */
+import type pg from 'pg'
+import { IS_EMPTY } from '../../../sql/connections/empty-set-up.js'
+import { repeatSetUp } from '../../../sql/connections/repeated-set-up.js'
+import { awaitListeners } from '../../../sql/connections/statement-watch.js'
+import { type Connection, send } from '../../driver/driver.js'
+import { rememberListeners } from './lent-client.js'
+
+interface Hooks {
+  readonly onConnect?: ((client: pg.PoolClient) => unknown) & { [IS_EMPTY]?(): boolean }
+  readonly verify?: (client: pg.PoolClient, callback: (error?: Error) => void) => void
+  readonly Client?: unknown
+}
+
+/** Tidemark's own `connect` listeners, each with the pool to whose listeners it passes the event on, if any. */
+const OWN_LISTENERS = new WeakMap<object, (() => pg.Pool) | undefined>()
+
+type Listening = ReadonlyMap<string | symbol, readonly unknown[]>
+
+export class SetUps {
+  readonly #pool: pg.Pool
+  /** The listeners that a client had before the application first saw it. */
+  readonly #before = new WeakMap<pg.ClientBase, Listening>()
+  /** The listeners that the application adds to each new client: `client.on('error', …)` in most programs. */
+  readonly #added = new WeakMap<pg.ClientBase, readonly (readonly [string | symbol, unknown])[]>()
+  readonly #firstSetUps = new WeakMap<pg.ClientBase, Promise<void>>()
+
+  /** `ownsPool`: only Tidemark takes connections from the pool, so all early statements on a new one are its listeners'. */
+  constructor(pool: pg.Pool, ownsPool: boolean) {
+    this.#pool = pool
+
+    const onConnect = (client: pg.PoolClient) => {
+      // A repeated set-up has begun already, and has its own watch.
+      if (ownsPool && !this.#before.has(client) && isHeard(pool)) this.#watchFirstSetUp(client)
+      this.#begin(client)
+    }
+    pool.prependListener('connect', ownListener(onConnect))
+  }
+
+  /** Whether the application has neither a hook nor a `connect` listener. */
+  get isEmpty(): boolean {
+    const { onConnect, verify } = this.#pool.options as Hooks
+    const hasHook = onConnect !== undefined && !onConnect[IS_EMPTY]?.()
+    return !hasHook && verify === undefined && !isHeard(this.#pool)
+  }
+
+  /**
+   * Whether the whole set-up can be repeated. Not if the application has a `Client` class of its own: the work of
+   * that class while it connects cannot be repeated. Then the connection must be closed.
+   */
+  get canRepeat(): boolean {
+    return (this.#pool.options as Hooks).Client === undefined
+  }
+
+  /**
+   * To be called when all hooks and `connect` listeners have been called for a client. Notes which listeners they
+   * have added to the client.
+   */
+  hooksCalled(client: pg.ClientBase): void {
+    const before = this.#before.get(client)
+    if (before === undefined) return
+    this.#before.delete(client)
+    const added = [...listening(client)].flatMap(([event, listeners]) =>
+      listeners.filter(each => before.get(event)?.includes(each) !== true).map(each => [event, each] as const),
+    )
+    this.#added.set(client, added)
+  }
+
+  /** For a new client, once: settles when the statements of the `connect` listeners have ended, as `awaitListeners` does. */
+  takeFirstSetUp(client: pg.ClientBase): Promise<void> | undefined {
+    const setUp = this.#firstSetUps.get(client)
+    this.#firstSetUps.delete(client)
+    return setUp
+  }
+
+  /**
+   * Repeats the application's set-up of a connection: calls its hooks and its `connect` listeners again. Resolves
+   * when they have finished, as far as their promises and callbacks tell. If it rejects, the connection must be
+   * closed.
+   */
+  async repeat(client: Connection): Promise<void> {
+    const { onConnect, verify } = this.#pool.options as Hooks
+    const callHooks = async () => {
+      for (const [event, listener] of this.#added.get(client) ?? []) client.off(event as 'end', listener as () => void)
+      this.#begin(client)
+      await onConnect?.(client)
+      await emitConnect(this.#pool, client)
+      if (verify === undefined) return
+      await new Promise<void>((resolve, reject) => verify(client, error => (error ? reject(error) : resolve())))
+    }
+    const setUp = () => awaitListeners(client, callHooks)
+
+    await repeatSetUp(client, setUp, () => rememberListeners(client))
+    this.hooksCalled(client)
+    // An empty statement. Its answer also comes after those to statements that the watch cannot follow, such as query objects.
+    await new Promise<void>((resolve, reject) => send(client, '', undefined, error => (error ? reject(error) : resolve())))
+  }
+
+  /** The pool calls the other listeners right after this one. It never waits for their promises, so one may wait for the pool. */
+  #watchFirstSetUp(client: pg.ClientBase): void {
+    const setUp = awaitListeners(client, () => {})
+    // The client may be closed before its check.
+    setUp.catch(() => {})
+    this.#firstSetUps.set(client, setUp)
+  }
+
+  #begin(client: pg.ClientBase): void {
+    if (!this.#before.has(client)) this.#before.set(client, listening(client))
+  }
+}
+
+/** Like `emit('connect', client)`, but waits for the promises of all listeners, which `emit` ignores. */
+export function emitConnect(pool: pg.Pool, client: pg.PoolClient): Promise<unknown> {
+  return Promise.all(pool.rawListeners('connect').map(listener => Reflect.apply(listener, pool, [client])))
+}
+
+/** Marks a `connect` listener as Tidemark's own. `passesTo`: the pool whose listeners it calls. */
+export function ownListener<L extends (client: pg.PoolClient) => unknown>(listener: L, passesTo?: () => pg.Pool): L {
+  OWN_LISTENERS.set(listener, passesTo)
+  return listener
+}
+
+/** Whether the event `connect` reaches a listener of the application. */
+function isHeard(pool: pg.Pool | undefined): boolean {
+  return pool?.rawListeners('connect').some(each => !OWN_LISTENERS.has(each) || isHeard(OWN_LISTENERS.get(each)?.())) === true
+}
+
+function listening(client: pg.ClientBase): Listening {
+  return new Map(client.eventNames().map(event => [event, client.listeners(event)]))
+}

@@ -1,0 +1,144 @@
+/**
+ * Keeps a sample of the settings that one server's connections have, so that replicas can be compared with the primary.
+ *
+ * **The danger.** A read's rows depend on settings: `TimeZone`, a tenant that a policy reads, the threshold of `pg_trgm`.
+ * Each server has its own configuration files, and each pool its own options and `connect` listeners.
+ *
+ * **The rule.** The primary serves while they differ. Giving the replica's connections the primary's values would not
+ * work through a pooler, and would have to be repeated after each reset.
+ *
+ * - A replica with another value of a built-in setting serves nothing (`connection-view.ts`).
+ * - A read that names a setting runs on the primary while that one differs (`named-settings.ts`).
+ *
+ * **One sample stands for all connections of a pool**, so a read costs nothing. They are set up alike, and reset after
+ * use. Two things change them, and a short query behind the monitor's notices both:
+ *
+ * - A reload reaches open connections. Then the sample is taken again.
+ * - ALTER ROLE … SET and ALTER DATABASE … SET reach only new connections. Then the old ones are replaced, on the primary
+ *   too. Otherwise a client could read as one tenant on a new connection, and write as another on an old one.
+ */
+import type { Cluster } from '../../../../core/cluster/cluster.js'
+import type { Node } from '../../../../core/node/node.js'
+import type { NodeViews } from '../../../../core/node/node-view.js'
+import type { Clock } from '../../../../core/support/clock.js'
+import { inBackground } from '../../../../core/support/in-background.js'
+import { byDeadline } from '../../driver/dialer.js'
+import { ConnectionView } from '../../server/connection-view.js'
+import { queryStamp, type RunRowQuery, type SettingsSample, sampleSettings } from '../../server/settings-sample.js'
+
+const CHECK_EVERY_MS = 400
+/** A read waits at most this long for a sample. Its own client may hold the pool's last connection. */
+const WAIT_MS = 1_000
+
+export interface SettingsWatchContext {
+  readonly node: Node
+  readonly cluster: Cluster
+  readonly clock: Clock
+  /** The user of the application's connections. */
+  user(): string
+  readonly queryMonitor: RunRowQuery
+  /** Runs `work` on a connection of the application's pool. */
+  onPool(work: (query: RunRowQuery) => Promise<void>): Promise<void>
+  /** Has the monitor's connection and those of the pool replaced, each before its next use. */
+  replaceConnections(): void
+}
+
+export class SettingsWatch {
+  readonly samples: { monitor?: SettingsSample; application?: SettingsSample } = {}
+  /** The settings to ask for by name. `undefined`: settings are not compared. The proxy copies each client's instead. */
+  names: ReadonlySet<string> | undefined
+  readonly #context: SettingsWatchContext
+  #stamp: { readonly loadedAt: number; readonly logins: string | null } | undefined
+  /** How often the settings may have changed, and how often they had when each sample was taken. */
+  #changes = 0
+  readonly #sampledAt = { monitor: -1, application: -1 }
+  #checkedAt = Number.NEGATIVE_INFINITY
+  #isChecking = false
+  #user: string | undefined
+  #failedAt = Number.NEGATIVE_INFINITY
+  #refreshing: Promise<void> | undefined
+
+  constructor(context: SettingsWatchContext) {
+    this.#context = context
+  }
+
+  get isOn(): boolean {
+    return this.names !== undefined && this.#context.cluster.nodes.length > 1
+  }
+
+  /** Call it for each new connection, before its view is noted. Rejects if the connection fails. */
+  async connected(kind: keyof NodeViews, query: RunRowQuery): Promise<void> {
+    if (!this.isOn) return
+    if (kind === 'monitor') await this.#queryStamp(query, true)
+    if (this.#isOutdated(kind)) await this.#sample(kind, query)
+  }
+
+  /** Call it after each answer to the monitor. */
+  polled(): void {
+    const now = this.#context.clock.now()
+    if (!this.isOn || this.#isChecking || now - this.#checkedAt < CHECK_EVERY_MS) return
+    this.#checkedAt = now
+    this.#isChecking = true
+    inBackground(() => this.#check())
+      .catch(() => {})
+      .finally(() => {
+        this.#isChecking = false
+      })
+  }
+
+  /** Has the samples taken again soon. */
+  doubt(): void {
+    this.#changes++
+  }
+
+  /** Samples a connection of the pool, unless that is under way or has just failed. Never rejects. */
+  async refresh(): Promise<void> {
+    const { clock, onPool } = this.#context
+    if (this.#refreshing !== undefined || clock.now() - this.#failedAt < WAIT_MS) return this.#refreshing
+    const done = inBackground(() => onPool(query => this.#sample('application', query)))
+      .catch(() => {
+        this.#failedAt = clock.now()
+      })
+      .finally(() => {
+        this.#refreshing = undefined
+      })
+    this.#refreshing = byDeadline(done, clock.now() + WAIT_MS, clock).catch(() => {})
+    return this.#refreshing
+  }
+
+  async #check(): Promise<void> {
+    const { queryMonitor, node } = this.#context
+    const isReplaced = await this.#queryStamp(queryMonitor, false)
+    // A pool that the application has not used is not opened for this.
+    if (node.views.application !== undefined && this.#isOutdated('application')) void this.refresh()
+    if (!isReplaced && this.#isOutdated('monitor')) await this.#sample('monitor', queryMonitor)
+  }
+
+  #isOutdated(kind: keyof NodeViews): boolean {
+    return this.#sampledAt[kind] !== this.#changes
+  }
+
+  /** Resolves to whether the connections are being replaced. `isNew`: this one may lead to another server than the last. */
+  async #queryStamp(query: RunRowQuery, isNew: boolean): Promise<boolean> {
+    this.#user ??= this.#context.user()
+    const row = await queryStamp(query, this.#user)
+    const [before, loadedAt, logins] = [this.#stamp, Number(row?.loaded_at ?? 0), row?.logins ?? null]
+    // Behind a pooler each session has its own time, since each process loads the files itself.
+    const isReloaded = before !== undefined && (isNew ? loadedAt !== before.loadedAt : loadedAt > before.loadedAt)
+    this.#stamp = { loadedAt: before === undefined || isReloaded ? loadedAt : before.loadedAt, logins }
+    const hasOtherLogins = before !== undefined && logins !== before.logins
+    if (hasOtherLogins) this.#context.replaceConnections()
+    if (hasOtherLogins || isReloaded) this.#changes++
+    return hasOtherLogins
+  }
+
+  async #sample(kind: keyof NodeViews, query: RunRowQuery): Promise<void> {
+    const { cluster, node } = this.#context
+    const changes = this.#changes
+    const sample = await sampleSettings(query, kind === 'application' ? [...(this.names ?? [])] : [])
+    this.samples[kind] = sample
+    this.#sampledAt[kind] = changes
+    const view = node.views[kind]
+    if (view instanceof ConnectionView) cluster.noteView(node, kind, view.withSettings(sample))
+  }
+}

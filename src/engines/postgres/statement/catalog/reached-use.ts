@@ -1,0 +1,119 @@
+/**
+ * Finds out what a statement does with its session, together with all code that it reaches: views, policies,
+ * functions, operators, casts, domains, defaults, checks and triggers, and whatever those reach.
+ *
+ * A name stands for all objects that have it, in every schema. So the answer holds for every `search_path`. Code that
+ * is not followed counts as everything: dynamic SQL, DDL, procedures, rules, a write to a view, and other languages
+ * than SQL and PL/pgSQL. A function in C is trusted to read only its extension's settings, and to leave nothing unless it
+ * is volatile.
+ */
+import { isDeepStrictEqual } from 'node:util'
+import {
+  ADVANCES_SEQUENCES,
+  ANY_USE,
+  joined,
+  LEAVES_SETTINGS,
+  leavesMore,
+  NO_USE,
+  type SessionUse,
+  USES_TIME,
+} from '../text/session-use.js'
+import type { Statement } from '../text/statement.js'
+import type { Catalog } from './catalog.js'
+import type { CatalogRow } from './catalog-query.js'
+import { RUNS_UNSEEN_SQL } from './effects.js'
+import { Inspection } from './inspection.js'
+import { isPlainLibrary } from './libraries.js'
+import { EVERY } from './name-list.js'
+import { changedBy } from './table-scopes.js'
+
+/** `mayLock`: whether the statement may lock rows. PostgreSQL then also applies the policies for UPDATE. */
+export function reachedUse(statement: Statement, catalog: Catalog, mayLock: boolean): SessionUse {
+  const { kind, hasNames, ownUse, targets } = statement
+  if (kind === 'begin' || kind === 'end') return NO_USE
+  if (!hasNames) return statement.onlySetsLocally ? ownUse : ANY_USE
+  if (new Inspection(statement, catalog, () => undefined).inspect().unknown !== undefined) return ANY_USE
+  const walk = new Walk(catalog, mayLock)
+  walk.addNames(statement)
+  // The catalog does not report the most frequent defaults, and `now()` is one of them.
+  return joined(joined(ownUse, targets.length > 0 ? USES_TIME : NO_USE), walk.finish())
+}
+
+/**
+ * Whether some code leaves more in a session by `catalog` than it did by the `earlier` one. Then that is also true of an
+ * object that has changed itself, so only those are followed.
+ */
+export function leavesMoreThan(catalog: Catalog, earlier: Catalog): boolean {
+  const hasChanged = (key: string) => !isDeepStrictEqual(catalog.effects.rowsOf(key), earlier.effects.rowsOf(key))
+  const useBy = (each: Catalog, key: string) => new Walk(each, true, key).finish()
+  return [...earlier.effects.keysOfCode].some(key => hasChanged(key) && leavesMore(useBy(catalog, key), useBy(earlier, key)))
+}
+
+class Walk {
+  readonly #catalog: Catalog
+  readonly #mayLock: boolean
+  readonly #keys: Set<string>
+  #use = NO_USE
+
+  constructor(catalog: Catalog, mayLock: boolean, first?: string) {
+    this.#catalog = catalog
+    this.#mayLock = mayLock
+    this.#keys = new Set(first === undefined ? [] : [first])
+  }
+
+  addNames({ functions, operators, relations, types, attributes, fields, targets }: Statement): void {
+    const called = attributes.filter(name => this.#catalog.effects.rowsOf(`attribute ${name}`).length > 0)
+    for (const { name } of functions) this.#keys.add(`call ${name}`)
+    for (const name of [...called, ...fields]) this.#keys.add(`field ${name}`).add(`word ${name}`)
+    for (const { name } of [...functions, ...operators, ...relations, ...types]) this.#keys.add(`word ${name}`)
+    for (const { name, inserts } of targets) this.#keys.add(`${inserts ? 'insert' : 'write'} ${name}`)
+    if (this.#keys.size > 0) this.#keys.add(`every ${EVERY}`)
+  }
+
+  finish(): SessionUse {
+    // The loop also visits keys that are added during the loop.
+    for (const key of this.#keys) {
+      const at = key.indexOf(' ')
+      for (const row of this.#rowsOf(key.slice(0, at), key.slice(at + 1))) this.#addRow(row)
+    }
+    return this.#use
+  }
+
+  #rowsOf(way: string, name: string): readonly CatalogRow[] {
+    const { effects, scopes, names } = this.#catalog
+    if (way === 'insert' || way === 'write') {
+      this.#add(ADVANCES_SEQUENCES)
+      const changed = changedBy([{ schema: undefined, name, inserts: way === 'insert' }], this.#catalog)
+      for (const table of [...changed].flatMap(each => scopes.family(each)))
+        this.#keys.add(`target ${table}`).add(`word ${table}`)
+      return []
+    }
+    if (way === 'target' && !names.written.has(name)) this.#add(ANY_USE)
+    if (way === 'word' && this.#mayLock) this.#keys.add(`lock ${name}`)
+    if ((way === 'call' || way === 'field') && RUNS_UNSEEN_SQL.test(name)) this.#add(ANY_USE)
+    if (way !== 'field') return effects.rowsOf(`${way} ${name}`)
+    return effects.rowsOf(`call ${name}`).filter(({ least, most }) => (least ?? 0) <= 1 && (most ?? 1) >= 1)
+  }
+
+  #addRow({ kind, obstacle, uses, body, library, unread }: CatalogRow): void {
+    const { effects } = this.#catalog
+    const isPlain = library != null && isPlainLibrary(library)
+    const isUnfollowedWrite = (kind === 'scope-target' || kind === 'scope-view') && obstacle !== null && body == null
+    if (unread === 'language' || isUnfollowedWrite) this.#add(ANY_USE)
+    if (unread === 'volatile' && !isPlain) this.#add({ ...ANY_USE, readsSettings: [] })
+    if (library != null && !isPlain) this.#add({ ...NO_USE, readsSettings: effects.libraries.get(library) ?? 'any' })
+    if (uses !== null) {
+      const used = this.#catalog.analysed(uses)
+      this.#add(used.hasNames ? joined(used.ownUse, used.sets.length > 0 ? LEAVES_SETTINGS : NO_USE) : ANY_USE)
+      this.addNames(used)
+    }
+    if (!body) return
+    const { use, keys } = effects.useIn(body)
+    this.#add(use)
+    for (const key of keys) this.#keys.add(key)
+  }
+
+  #add(use: SessionUse): void {
+    this.#use = joined(this.#use, use)
+  }
+}

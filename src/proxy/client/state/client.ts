@@ -1,0 +1,45 @@
+import type { PrimaryStatements } from '../../../core/events/primary-statements.js'
+import type { Context } from '../../backend/context.js'
+import type { Refusal } from '../../wire/index.js'
+import type { Bookmarks } from './bookmarks.js'
+import type { CommitGate } from './commit-gate.js'
+import type { Output } from './output.js'
+import type { PreparedStatements } from './prepared-statements.js'
+import type { Request } from './request-reader.js'
+import type { Servers } from './servers.js'
+import type { SessionState } from './session-state.js'
+import type { Tokens } from './tokens.js'
+import type { Transaction } from './transaction.js'
+
+/** A replica may serve the request. {@link Client.resume} follows when that read has ended. */
+export const UNDER_WAY = Symbol('under way')
+
+/** What is left to do for a request: nothing, or to route these steps when the primary is quiet. It may take a wait to know. */
+export type Routed = Left | Promise<Left>
+export type Left = Request | undefined | typeof UNDER_WAY
+
+/** The parts of one client's session. */
+export interface Client {
+  readonly context: Context
+  readonly servers: Servers
+  readonly state: SessionState
+  readonly statements: PreparedStatements
+  readonly transaction: Transaction
+  readonly heartbeat: { readonly isAlive: boolean; noteActivity(): void }
+  readonly bookmarks: Bookmarks
+  readonly tokens: Tokens
+  readonly gate: CommitGate
+  readonly output: Output
+  /** The reads on the primary of all clients with this user and database. */
+  readonly onPrimary: PrimaryStatements
+  /** The status of the transaction, as the client knows it. */
+  readonly status: number
+  /** Opens another connection to the primary, or ends the session. Does neither if `cancelled` aborts first. Never rejects. */
+  reconnect(cancelled: AbortSignal): Promise<void>
+  /** Goes on after a request that was {@link UNDER_WAY}. */
+  resume(left: Routed): void
+  /** Ends the session for an error. The log gets any error but a {@link Refusal}. */
+  fail(error: unknown): void
+  /** Ends the session. */
+  end(refusal?: Refusal): void
+}

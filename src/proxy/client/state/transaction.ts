@@ -1,0 +1,128 @@
+/**
+ * Under READ COMMITTED each statement has its own snapshot. So while a transaction has only read, each read may run on
+ * any server that has all that the transaction has seen.
+ *
+ * Many drivers send BEGIN before every read, so the proxy answers BEGIN itself. The first statement that the primary
+ * must run takes the BEGIN along. The proxy waits for the answer to that BEGIN: if it failed, a write behind it would
+ * commit alone.
+ */
+
+import { Bookmark } from '../../../core/session/bookmark.js'
+import type { ServerConnection } from '../../backend/server-connection.js'
+import { WireStep } from '../../backend/step.js'
+import * as wire from '../../wire/index.js'
+import { FRONT, HEADER_BYTES, STATUS } from '../../wire/index.js'
+import type { Request } from './request-reader.js'
+
+const FAIL = "select 'a statement of this transaction has failed before it reached the primary'::pg_catalog.int4"
+/** A reload may have changed the default since the reads. After a snapshot, the server refuses another isolation level. */
+const AFTER_READS = ';set transaction isolation level read committed;select'
+const MAX_MODE_CHARACTERS = 200
+
+/**
+ * - `primary`: the primary's status is the truth. There is no transaction, or it is pinned there.
+ * - `deferred`: only the client has begun it.
+ * - `movable`: it is open on the primary, and has only read and made settings there.
+ * - `failed`: the client has seen an error that the primary knows nothing of.
+ */
+type Phase = 'primary' | 'deferred' | 'movable' | 'failed'
+
+export class Transaction {
+  phase: Phase = 'primary'
+  /** What it has seen, while it can move. */
+  bookmark: Bookmark | undefined
+  #hasRead = false
+  #begin = ''
+  /** Those of the BEGIN, and then those of each SET TRANSACTION that belongs to it. The last of a kind holds. */
+  #modes = ''
+  /** The Bind of a read with a row limit that a replica has served. Its portal has no more rows, but the client may ask. */
+  #portal: WireStep | undefined
+
+  /** Whether a transaction is open whose reads may use replicas. */
+  get canMove(): boolean {
+    return this.phase === 'deferred' || this.phase === 'movable'
+  }
+
+  /** Whether it may write later, by what it reads now. */
+  get mayWrite(): boolean {
+    return this.canMove && !/only(?!.*write)/.test(this.#modes)
+  }
+
+  /** Whether {@link handOver} must come before a statement on the primary. */
+  get isAhead(): boolean {
+    return this.phase === 'deferred' || this.phase === 'failed' || this.#portal !== undefined
+  }
+
+  /** The status that the client is to see, given the primary's. */
+  statusBy(primary: number = STATUS.idle): number {
+    return this.phase === 'deferred' ? STATUS.inTransaction : this.phase === 'failed' ? STATUS.failed : primary
+  }
+
+  begin(text: string, modes: string): void {
+    this.#begin = text
+    this.#modes = modes
+    this.bookmark = new Bookmark()
+    this.#hasRead = false
+    this.phase = 'deferred'
+  }
+
+  /**
+   * Makes a SET TRANSACTION a part of the deferred BEGIN. Returns false if the primary must run it: after a read, PostgreSQL
+   * refuses some modes.
+   */
+  addModes(modes: string): boolean {
+    if (this.phase !== 'deferred' || this.#hasRead || this.#modes.length > MAX_MODE_CHARACTERS) return false
+    this.#begin += `;set transaction${modes}`
+    this.#modes += modes
+    return true
+  }
+
+  /** A replica has served `request`. */
+  noteRead(request: Request): void {
+    if (!this.canMove) return
+    if (request.some(({ shape }) => shape?.statements.length)) this.#hasRead = true
+    if (!request.some(({ type }) => type === FRONT.bind || type === FRONT.query)) return
+    this.#portal = request.at(-2)?.isPartial ? request.findLast(({ type }) => type === FRONT.bind) : undefined
+  }
+
+  /** The client has seen an error that did not abort a transaction on the primary. `primary`: the status there. */
+  fail(primary: number = STATUS.idle): void {
+    if (this.statusBy(primary) === STATUS.inTransaction) this.phase = 'failed'
+  }
+
+  /** The transaction has ended, or stays on the primary from now on. */
+  leave(): void {
+    this.phase = 'primary'
+    this.bookmark = this.#portal = undefined
+  }
+
+  /**
+   * Brings the primary's transaction to the state that the client knows. Rejects with the server's error if that
+   * fails, for example by a cancel request. The client must then see that error, and `request` must not run.
+   */
+  async handOver(primary: ServerConnection, request: Request): Promise<void> {
+    const portal = this.#portal
+    this.#portal = undefined
+    if (this.phase === 'failed') {
+      // One that the client can only roll back needs none of its modes.
+      await primary.query(`${primary.status === STATUS.idle ? 'begin;' : ''}${FAIL}`).catch(error => {
+        if (primary.status !== STATUS.failed) throw error
+      })
+      return this.leave()
+    }
+    if (this.phase === 'deferred') await primary.query(this.#begin + (this.#hasRead ? AFTER_READS : ''))
+    this.phase = 'movable'
+    const next = request.find(({ type, portal }) => portal === '' || type === FRONT.query)?.type
+    if (portal === undefined || next === FRONT.bind || next === FRONT.query) return
+    this.leave()
+    await primary.perform(emptied(portal))
+  }
+}
+
+/** Makes the portal of `bind` again, and reads it to its end. By the unnamed statement: the client may have closed its own. */
+function emptied({ name, bytes, prepared }: WireStep): WireStep[] {
+  const parse = wire.message(FRONT.parse, prepared!.bytes.subarray(HEADER_BYTES + name!.length))
+  const bind = wire.message(FRONT.bind, '\0', bytes.subarray(HEADER_BYTES + 1 + name!.length))
+  const others = [bind, wire.execute(''), wire.SYNC].map(each => WireStep.hidden(each))
+  return [WireStep.hidden(parse, '', { ...prepared!, bytes: parse }), ...others]
+}

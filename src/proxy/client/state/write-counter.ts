@@ -1,0 +1,39 @@
+/** Counts one client's writes for the metrics. A transaction is one write, however many statements it has. */
+import type { Context } from '../../backend/context.js'
+import type { ServerConnection } from '../../backend/server-connection.js'
+import type { WireStep } from '../../backend/step.js'
+import { BACK, HEADER_BYTES, STATUS } from '../../wire/index.js'
+
+const ROLLBACK = 'ROLLBACK'
+
+export class WriteCounter {
+  readonly #counts: Context['writes']
+  /** Whether a write has run since the session was last idle. */
+  #hasWritten = false
+  /** Whether the last statement has failed, or has rolled back. */
+  #isUndone = false
+
+  constructor(counts: Context['writes']) {
+    this.#counts = counts
+  }
+
+  /** Call it for each message of the primary but rows, with the step that the message answers. */
+  note(bytes: Buffer, at: number, step: WireStep | undefined): void {
+    this.#hasWritten ||= step?.countsAsWrite === true
+    if (!this.#hasWritten) return
+    const [type, body] = [bytes[at], at + HEADER_BYTES]
+    if (type === BACK.error) this.#isUndone = true
+    else if (type === BACK.commandComplete) this.#isUndone = bytes.toString('latin1', body, body + ROLLBACK.length) === ROLLBACK
+    else if (type === BACK.readyForQuery && bytes[body] === STATUS.idle) {
+      if (!this.#isUndone) this.#counts.certain++
+      this.#hasWritten = this.#isUndone = false
+    }
+  }
+
+  /** The connection was lost. A write is in doubt only if the server had been asked to commit it. */
+  noteLoss({ expected: { unanswered }, status }: ServerConnection): void {
+    const writes = this.#hasWritten || unanswered.some(step => step.countsAsWrite)
+    if (writes && (status === STATUS.idle || unanswered.some(step => step.shape?.commits))) this.#counts.uncertain++
+    this.#hasWritten = this.#isUndone = false
+  }
+}
