@@ -95,6 +95,24 @@ const DRIVERS = ['pg', 'mysql2']
 const ENGINE_ROOMS = ['statement', 'server', 'driver', 'connections', 'send', 'pool', 'tables', 'admin']
 /** The folders of `engines/sql`, from the ground up. Its `admin` and the files at its top may use all of them. */
 const SQL_FOLDERS = ['statement', 'options', 'connections', 'tables', 'send', 'pool']
+/** The folders of `engines/postgres`, from the ground up. The files at its top are not ranked. */
+const POSTGRES_FOLDERS = [
+  'statement/text',
+  'statement/catalog',
+  'statement/watch',
+  'statement',
+  'server',
+  'driver',
+  'tables',
+  'connections/identify',
+  'connections/application',
+  'connections/internal',
+  'connections',
+  'send',
+  'pool',
+  'regions',
+  'admin',
+]
 /** The build puts it into the package: `scripts/embed-files.mjs`. */
 const EMBEDDED = 'libpg-query'
 /** Only this folder may import everything. Nothing may import it. */
@@ -251,6 +269,19 @@ test('what the engines share is in folders, each of which uses only those before
   const wrong = imports.filter(
     ({ file, target }) => shared.includes(file) && shared.includes(target) && rankOf(target) > rankOf(file),
   )
+  expect(wrong.map(({ file, target }) => `${file} imports ${target}`)).toEqual([])
+})
+
+test.each([
+  ['engines/postgres', POSTGRES_FOLDERS],
+  ['proxy/client', ['state', 'route']],
+])('each folder of %s uses only those before it', (parent, names) => {
+  const folders = names.map(name => `${parent}/${name}`)
+  const inside = files.filter(file => dirname(file).startsWith(`${parent}/`))
+  const rankOf = (file: string) => folders.indexOf(dirname(file))
+  expect(new Set(inside.map(dirname))).toEqual(new Set(folders))
+
+  const wrong = imports.filter(({ file, target }) => inside.includes(file) && rankOf(target) > rankOf(file))
   expect(wrong.map(({ file, target }) => `${file} imports ${target}`)).toEqual([])
 })
 

@@ -1,5 +1,7 @@
 /**
- * Tells what an SQL text does, and whether it may run on a replica. Code outside this folder imports only this file.
+ * Tells what an SQL text does, and whether it may run on a replica. This file exports what most callers need.
+ *
+ * `text` judges a statement by its text alone, `catalog` by the objects that it names, and `watch` keeps the catalog current.
  *
  * - **PostgreSQL's parser and the catalog tell reads from writes.** A name counts as the worst object
  *   that it can mean on the connection's `search_path`. An unknown name goes to the primary.
