@@ -49,10 +49,12 @@ export async function runCommandLine([name = '', ...args]: readonly string[], te
     terminal.print(createRequire(import.meta.url)('tidemark/package.json').version)
     return EXIT.OK
   }
+
   if (name === '--help' || name === '-h') {
     terminal.print(HELP)
     return EXIT.OK
   }
+
   const command = COMMANDS.find(each => each.name === name)
   if (command === undefined) {
     const near = nearest(
@@ -64,10 +66,12 @@ export async function runCommandLine([name = '', ...args]: readonly string[], te
     terminal.warn(HELP)
     return EXIT.USAGE
   }
+
   if (args.includes('--help') || args.includes('-h')) {
     terminal.print(command.help)
     return EXIT.OK
   }
+
   try {
     return await command.run(args, terminal)
   } catch (error) {

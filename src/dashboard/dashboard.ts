@@ -70,15 +70,18 @@ export function dashboard(db: ShownDatabase, options: DashboardOptions = {}): Da
     const name = pathname.slice(pathname.lastIndexOf('/') + 1)
     if (name === 'explain') return request.method === 'POST' ? explain(db, request) : notAllowed('POST')
     if (request.method !== 'GET' && request.method !== 'HEAD') return notAllowed('GET')
+
     if (name === 'events') {
       if (closed || streams.size >= maxClients) return busy(closed ? 'the dashboard is closed' : 'too many pages are open')
       return eventStream(live, streams, HEADERS, request)
     }
+
     const found = asset(name === '' ? 'index.html' : name)
     if (found !== undefined) {
       const { body, type } = await found
       return new Response(body, { headers: { ...HEADERS, 'content-type': type } })
     }
+
     // The page's relative URLs need a slash at the end of its own path. The dot matters: without it, a name
     // that contains a colon would be taken for another site's URL.
     return new Response(null, { status: 308, headers: { ...HEADERS, location: `./${name}/` } })
@@ -98,17 +101,21 @@ async function explain(db: ShownDatabase, request: Request): Promise<Response> {
   // A form on another site cannot send JSON. This check keeps other sites from sending requests in a visitor's
   // name.
   if (!(request.headers.get('content-type') ?? '').startsWith('application/json')) return json({ error: 'send JSON' }, 415)
+
   const text = await textOf(request)
   if (text === undefined) return json({ error: 'too long' }, 413)
+
   let input: { readonly token?: unknown; readonly user?: unknown }
   try {
     input = JSON.parse(text)
   } catch {
     return json({ error: 'not JSON' }, 400)
   }
+
   if (input === null || typeof input !== 'object') return json({ error: 'send an object' }, 400)
   const { token = '', user = '' } = input
   if (typeof token !== 'string' || typeof user !== 'string') return json({ error: 'token and user must be strings' }, 400)
+
   return json(db.explain(token === '' ? undefined : token, { user: user === '' ? undefined : user }))
 }
 

@@ -17,19 +17,23 @@ export function eventStream(
   const said = {
     headers: { ...headers, 'content-type': 'text/event-stream', 'cache-control': 'no-store', 'x-accel-buffering': 'no' },
   }
+
   // A stream would have no reader, and nothing would ever end it.
   if (method === 'HEAD' || signal.aborted) return new Response(null, said)
   const encoder = new TextEncoder()
+
   let end = (_tooSlow = false) => {}
   const body = new ReadableStream<Uint8Array>(
     {
       start(controller) {
         const send = (event: string, data: unknown) =>
           controller.enqueue(encoder.encode(`event: ${event}\ndata: ${JSON.stringify(data)}\n\n`))
+
         const unsubscribe = live.subscribe((state: State) => {
           if ((controller.desiredSize ?? 0) <= 0) end(true)
           else send('state', state)
         })
+
         let ended = false
         const leave = () => end()
         end = (tooSlow = false) => {
@@ -45,6 +49,7 @@ export function eventStream(
             // The reader has already cancelled the stream.
           }
         }
+
         streams.add(leave)
         signal.addEventListener('abort', () => end(), { once: true })
         controller.enqueue(encoder.encode('retry: 1000\n\n'))
@@ -54,5 +59,6 @@ export function eventStream(
     },
     new ByteLengthQueuingStrategy({ highWaterMark: MAX_BUFFERED_BYTES }),
   )
+
   return new Response(body, said)
 }

@@ -89,16 +89,19 @@ export class Live {
     this.#db = db
     this.#clock = clock
     this.#budget = budget
+
     const keep = (list: Incident[], incident: Omit<Incident, 'at'>) => {
       list.unshift({ at: clock.wallNow(), ...incident })
       if (list.length > MAX_INCIDENTS) list.pop()
     }
+
     this.#unlisten = listen(db.name, {
       'tidemark:warning': ({ message }) => keep(this.#warnings, { message }),
       'tidemark:possibly-lost': ({ position, verdict }: Events['tidemark:possibly-lost']) =>
         keep(this.#lost, { position, verdict, message: `${readablePosition(position)}: ${verdict}` }),
       'tidemark:token-rejected': ({ reason }: Events['tidemark:token-rejected']) => keep(this.#rejected, { reason }),
     })
+
     const again = () => {
       this.#tick()
       this.#timer = clock.setTimer(again, EVERY_MS)
@@ -135,6 +138,7 @@ export class Live {
     this.#ticks.push({ at: this.#clock.now(), byRung: stats.reads.byRung, addedLatency: stats.addedLatency })
     if (this.#ticks.length > LATENCY_WINDOW_TICKS) this.#ticks.shift()
     if (this.#listeners.size === 0) return
+
     const state: State = {
       name: this.#db.name,
       point,

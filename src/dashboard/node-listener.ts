@@ -36,6 +36,7 @@ async function serve(
     outgoing.writeHead(405).end()
     return
   }
+
   const hasBody = method !== 'GET' && method !== 'HEAD'
   const request = new Request(new URL(pathOf(incoming), 'http://localhost'), {
     method,
@@ -43,12 +44,14 @@ async function serve(
     signal: gone.signal,
     ...(hasBody && { body: await bodyOf(incoming) }),
   })
+
   const response = await handler(request)
   outgoing.writeHead(response.status, Object.fromEntries(response.headers))
   if (response.body === null || method === 'HEAD') {
     outgoing.end()
     return
   }
+
   const body = Readable.fromWeb(response.body as import('node:stream/web').ReadableStream)
   outgoing.once('close', () => body.destroy())
   body.on('error', () => outgoing.destroy())

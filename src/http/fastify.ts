@@ -31,6 +31,7 @@ export function readYourWrites<S extends HttpSession>(db: HttpDatabase<S>, optio
   const begin = (request: FastifyRequest, reply: FastifyReply, done: (error?: Error) => void) => {
     openThenContinue(() => open(request.raw, reply.raw, request, request.protocol === 'https'), done)
   }
+
   const plugin: FastifyPluginCallback = (app, _options, done) => {
     if (options.hook === 'preHandler') app.addHook('preHandler', begin)
     else app.addHook('onRequest', begin)
@@ -40,6 +41,7 @@ export function readYourWrites<S extends HttpSession>(db: HttpDatabase<S>, optio
     })
     done()
   }
+
   // Without `skip-override`, the hooks would apply only to the plugin's own routes, and it has none.
   return Object.assign(plugin, { [Symbol.for('skip-override')]: true, [Symbol.for('fastify.display-name')]: 'tidemark' })
 }

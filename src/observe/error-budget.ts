@@ -134,6 +134,7 @@ export class ErrorBudget {
       ['addedLatency', latency],
       ['fallbackShare', fallbacks],
     ])
+
     this.#stop = listen(db.name, {
       'tidemark:read': ({ waitedMs, fallback }) => {
         const now = clock.now()
@@ -146,6 +147,7 @@ export class ErrorBudget {
         if (failed === undefined) violations.add(clock.now(), violated)
       },
     })
+
     const again = () => {
       // The timer comes first, so that `close()` in `onAlert` cancels it.
       this.#timer = clock.setTimer(again, everyMs)
@@ -207,12 +209,14 @@ export class ErrorBudget {
       for (const state of this.#lags.values()) state.skip()
       return
     }
+
     const lagMs = new Map<string, number>()
     for (const { region = '', role, usable, balanced, stalenessMs } of nodes) {
       if (role === 'primary' || !usable || balanced) continue
       // Not known is not fine: a replica of another history, or further back than is remembered.
       lagMs.set(region, Math.max(lagMs.get(region) ?? 0, stalenessMs ?? Number.POSITIVE_INFINITY))
     }
+
     for (const region of new Set([...lagMs.keys(), ...this.#lags.keys()])) {
       const known = this.#lags.get(region)
       if (known === undefined && this.#lags.size >= MAX_REGIONS) continue

@@ -43,6 +43,7 @@ export async function prometheus(db: Observed, options: PrometheusOptions = {}):
   const client = await loadClient()
   // Versions that collect without promises ignore `collect()`, and would export no values.
   if (typeof new client.Registry().metrics() === 'string') throw oldPeerError('prom-client', '15', 'prometheus()')
+
   const register = options.register ?? client.register
   const isNew = exported.of(register) === undefined
   const snapshots = snapshotsOf(register)
@@ -50,6 +51,7 @@ export async function prometheus(db: Observed, options: PrometheusOptions = {}):
     // A registry accepts each metric name only once. If the application has cleared the registry, register the metric again.
     if (isNew || register.getSingleMetric(nameOf(measure)) === undefined) registerMeasure(measure, snapshots, client, register)
   }
+
   const name = prometheusName(ADDED_LATENCY.name, ADDED_LATENCY.unit, 'histogram')
   const histogram =
     (register.getSingleMetric(name) as Histogram<'db'> | undefined) ??
@@ -60,6 +62,7 @@ export async function prometheus(db: Observed, options: PrometheusOptions = {}):
       buckets: BUCKETS_MS.map(ms => ms / 1_000),
       registers: [register],
     })
+
   const leave = exported.add(register, db)
   const own = histogram.labels({ db: db.name })
   const unlisten = listen(db.name, { 'tidemark:read': ({ waitedMs }) => own.observe(waitedMs / 1_000) })

@@ -145,6 +145,7 @@ export async function openBackend(options: BackendOptions): Promise<Backend> {
     BACKEND_DEFAULTS,
     options,
   )
+
   const driver = ownDriver()
   const { guarantee = 'latest' } = options
   const ladder = options.waitMs === undefined ? [fastest()] : [replica(), wait({ budgetMs: waitMs }), primary()]
@@ -167,6 +168,7 @@ export async function openBackend(options: BackendOptions): Promise<Backend> {
   const remedies = deferBegin ? undefined : { transaction: 'Remove --no-defer-begin, which keeps them on the primary.' }
   database.dryRunHost = { isProxy: true, remedies, statements: () => [...statements.values()].flatMap(each => each.top()) }
   const failures = new Map<string, number>()
+
   const context: Context = {
     database,
     connector,
@@ -183,16 +185,19 @@ export async function openBackend(options: BackendOptions): Promise<Backend> {
     maxMessageBytes,
     waitForCatalog: config.waitForCatalog === true,
   }
+
   const close = () => {
     stopWatching()
     secrets.close()
     catalogs.close()
     return database.close()
   }
+
   await keepAliveFor(systemClock, Promise.all([database.start(), loadParser()])).catch(async error => {
     await close()
     throw error
   })
+
   vacater = new DatabaseVacater(database, catalogs, driver)
   watchPgpool(database.cluster, node => database.executor.context.nodes.get(node)?.own, database.log)
   watchCollations(
@@ -200,6 +205,7 @@ export async function openBackend(options: BackendOptions): Promise<Backend> {
     node => database.executor.context.nodes.get(node)?.own,
     message => database.warn(message),
   )
+
   const warn = (message: string) => database.warn(message)
   return {
     db: observed(context),

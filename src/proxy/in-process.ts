@@ -92,6 +92,7 @@ export async function startProxy(config: ProxyConfig): Promise<LocalProxy> {
   const primaries = urlsIn(primary)
   const [first] = primaries
   if (first === undefined) throw new ConfigurationError("the primary's URL is empty; check the variable that should hold it")
+
   // A server may let this process in without a password. Other users of the machine must not borrow that.
   const { user, password = randomBytes(24).toString('base64url') } = destinationOf(first)
   const servers = { primary: primaries.join(' '), nodes: [...primaries, ...urlsIn(replicas)], balanced: urlsIn(balanced) }

@@ -75,6 +75,7 @@ export async function openProxy(options: ProxyOptions): Promise<RunningProxy> {
     isInProcess,
     ...routing
   } = withDefaults(PROXY_DEFAULTS, options)
+
   const users = new Users()
   const prepare = (next: Reloadable) => prepared(next, users, { host, allowPlaintext, authQuery })
   let current = await prepare(options)
@@ -105,6 +106,7 @@ export async function openProxy(options: ProxyOptions): Promise<RunningProxy> {
   const login = [user, ...(password === undefined ? [] : [password])].map(encodeURIComponent).join(':')
   // `pg` does not decode %2B and the like in a path.
   const path = encodeURI(database).replace(/[?#]/g, encodeURIComponent)
+
   const reload = async (values: Reloadable) => {
     forgetDestinations()
     const next = await prepare(values)
@@ -116,6 +118,7 @@ export async function openProxy(options: ProxyOptions): Promise<RunningProxy> {
     current = next
     return changes
   }
+
   let reloads: Promise<unknown> = Promise.resolve()
   let closed: Promise<void> | undefined
   return {
@@ -146,6 +149,7 @@ async function prepared(
     const advice = 'give --tls-cert and --tls-key, or --allow-plaintext on a network that you trust'
     throw new ConfigurationError(`other machines could reach ${host}, and the proxy has no TLS; ${advice}`)
   }
+
   const urls = serverUrlsOf(values)
   const certificate = values.tls && certificateOf(values.tls)
   const secrets = new Map([...usersOfUrls(urls.all, host), ...(values.users ?? [])])
@@ -153,5 +157,6 @@ async function prepared(
     const advice = 'put a password in the URL or in PGPASSWORD, or give --users FILE or --auth-query; .pgpass is not read'
     throw new ConfigurationError(`no client would be able to log in: ${advice}`)
   }
+
   return { urls, certificate, useUsers: await users.prepare(secrets), warning: droppedOptionsOf(urls.all) }
 }

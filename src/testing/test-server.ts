@@ -147,6 +147,7 @@ export abstract class TestServer {
   async #tryToStart(deadline: Deadline): Promise<string | undefined> {
     const [program, ...args] = this.prepareStart()
     const log = openSync(this.#logFile, 'a', 0o600)
+
     this.#logStart = fstatSync(log).size
     const child = spawn(program, args, {
       ...this.#home.user,
@@ -163,6 +164,7 @@ export abstract class TestServer {
     child.once('error', error => {
       spawnError = error
     })
+
     this.#process = child
     this.frozen = false
     const ended = () => spawnError !== undefined || !this.running
@@ -173,6 +175,7 @@ export abstract class TestServer {
       this.signal(this.signals.immediate)
       throw error
     }
+
     return ended() ? (spawnError?.message ?? this.log()) : undefined
   }
 }

@@ -14,6 +14,7 @@ export async function withCleanUp<T>(
     await cleanUp().catch(problem => warn(problem instanceof Error ? problem.message : String(problem)))
     throw error
   }
+
   await cleanUp()
   return result
 }

@@ -37,18 +37,22 @@ export async function runPromotion(options: PromotionOptions, context: WorkloadC
   const { target, failOver, routers, sessions, signal, paced } = options
   const db = routers.shared
   const before = db.status().find(({ role }) => role === 'primary')?.node
+
   const path: Path = {
     name: 'after promotion',
     client: () => sessionClient(db.session(undefined, { ladder: LADDER }), context.scratch),
   }
+
   const delayReplicas = () => {
     const replicas = db.status().filter(({ role, usable }) => role === 'replica' && usable)
     return Promise.all(replicas.map(({ node }) => target.lag?.delay(node, LAG_MS)))
   }
+
   await delayReplicas()
   const users = [path, latestSessionsPath('latest, after promotion', options, LADDER), ...options.paths].flatMap(each =>
     usersOf(each, sessions, context),
   )
+
   await Promise.all(users.map(user => user.write()))
   await failOver()
   const deadline = performance.now() + NOTICED_WITHIN_MS
@@ -59,6 +63,7 @@ export async function runPromotion(options: PromotionOptions, context: WorkloadC
     await sleep(POLL_MS)
     await db.wake()
   }
+
   await Promise.all(users.map(user => user.read()))
   await delayReplicas()
   const pace = paced()

@@ -67,6 +67,7 @@ export class Recorder {
   of(path: string): Measured {
     const known = this.#paths.get(path)
     if (known !== undefined) return known
+
     const created: Measured = {
       writes: 0,
       reads: 0,

@@ -104,6 +104,7 @@ export async function reportOf({ fenced, control, finals, versions = [], skipped
   const checked = await Promise.all(
     [...fenced.paths].map(async ([path, measured]) => ({ path, measured, history: await check(fenced, path, finals, versions) })),
   )
+
   const paths = checked.map(({ path, measured, history }) => pathReport(path, measured, history))
   const controlled = await controlReport(control, finals, versions)
   const inconclusive = whyNot(controlled, paths)
@@ -151,6 +152,7 @@ function pathReport(path: string, measured: Measured, { violationCount, lostWrit
     const [routed, raw] = [percentile(measured.fencedMs, part), percentile(measured.rawMs, part)]
     return routed === undefined || raw === undefined ? null : rounded(routed - raw)
   }
+
   return {
     path,
     reads,

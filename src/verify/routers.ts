@@ -72,6 +72,7 @@ export class Routers {
         ...config.pool,
       },
     })
+
     this.#opened.push(db)
     return db
   }

@@ -34,6 +34,7 @@ export async function runUsers(options: UsersOptions): Promise<readonly User[]> 
     ...paths.fenced.map(path => usersOf(path, sessions, { ...context, recorder: recorders.fenced })),
     ...paths.control.map(path => usersOf(path, sessions, { ...context, recorder: recorders.control })),
   ]
+
   // The pace gives turns in this order: first one user of each path, then the next. So the users of a path meet different lags.
   const inTurn = Array.from({ length: sessions }, (_, index) => users.map(ofPath => ofPath[index]!)).flat()
   const failed = new AbortController()
@@ -43,6 +44,7 @@ export async function runUsers(options: UsersOptions): Promise<readonly User[]> 
     inTurn.map(user => user.warmUp()),
     stop,
   )
+
   const pace = new Pace(rate, durationMs, signal)
   const ended = new AbortController()
   const working = allEnded(

@@ -62,6 +62,7 @@ export async function verify(target: Target, options: VerifyOptions): Promise<Ve
   const { signal, onWarning } = options
   const raw = await RawNodes.open(target.nodes, target.engine, APPLICATION_NAME)
   const scratch = new Scratch(raw)
+
   const onSchema = async () => {
     for (const warning of await scratch.leftOvers()) onWarning(warning)
     if (!options.allowPublished) await scratch.refuseIfPublished()
@@ -73,6 +74,7 @@ export async function verify(target: Target, options: VerifyOptions): Promise<Ve
       onWarning,
     )
   }
+
   return withCleanUp(
     () => withCleanUp(onSchema, () => scratch.drop(), onWarning),
     () => raw.close(),
@@ -106,6 +108,7 @@ async function pathsOf(context: PathContext, application: HttpApplication, proxi
       reason: 'verify never promotes a server of your cluster. Use --embedded to test a failover',
     })
   }
+
   const commitWait = await commitWaitPaths(context)
   const others = [
     ...(await sessionPaths(context)),
@@ -113,6 +116,7 @@ async function pathsOf(context: PathContext, application: HttpApplication, proxi
     ...(await latestPaths(context)),
     commitWait('commit wait'),
   ]
+
   const fenced = [...strategyPaths(context), ...others, ...(balanced === undefined ? [] : [balanced])]
   const promoted = [commitWait('commit wait, after promotion')]
   try {
@@ -125,6 +129,7 @@ async function pathsOf(context: PathContext, application: HttpApplication, proxi
     if (!(error instanceof ConfigurationError)) throw error
     skipped.push({ path: 'two proxies', reason: error.message })
   }
+
   return { fenced, control: controlPaths(context), skipped, promoted }
 }
 
@@ -138,10 +143,12 @@ async function run(
   const { target, routers, scratch, raw } = context
   const workload = { scratch, raw, isPrimary: (node: string) => routers.isPrimary(node) }
   const recorders = { fenced: new Recorder(), control: new Recorder() }
+
   const progress = setInterval(
     () => options.onProgress({ elapsedMs: performance.now() - startedAt, durationMs, reads: recorders.fenced.reads }),
     PROGRESS_MS,
   )
+
   try {
     const { failOver, lag, nodes } = target
     const replicas = nodes.map(({ name }) => name).filter(name => !routers.isPrimary(name))

@@ -152,6 +152,7 @@ export class User {
     const { recorder, severalRegions } = this.#context
     const { name, asked, mayDegrade, hasNoToken } = this.#path
     const key = this.#key
+
     const start = performance.now()
     const operation = {
       path: name,
@@ -160,6 +161,7 @@ export class User {
       asked: asked ?? 'read-your-writes',
       mayDegrade: mayDegrade ?? false,
     }
+
     const measured = recorder.of(name)
     try {
       const { value, outcome } = await this.#client.read(key)

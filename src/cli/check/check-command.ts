@@ -32,6 +32,7 @@ export const checkCommand: Command = {
   async run(args, terminal) {
     const { values, positionals: files } = parse(args, { json: { type: 'boolean' } } as const)
     if (files.length === 0) throw new UsageError("Expected the files of the history, or '-' for standard input")
+
     let report: HistoryReport
     try {
       report = await checkFiles(files)
@@ -40,6 +41,7 @@ export const checkCommand: Command = {
       terminal.fail(`tidemark check: ${error.message}`)
       return EXIT.UNUSABLE
     }
+
     // A recorder that wrote nothing must not pass for a system without violations.
     const inconclusive = report.ok && RULE_NAMES.every(rule => report.rules[rule].checked === 0)
     if (values.json === true) terminal.print(JSON.stringify({ ...report, inconclusive }, null, 2))
@@ -49,6 +51,7 @@ export const checkCommand: Command = {
       if (values.json !== true) terminal.print('', terminal.paint('yellow', advice))
       return EXIT.INCONCLUSIVE
     }
+
     return report.ok ? EXIT.OK : EXIT.FAILED
   },
 }
@@ -67,6 +70,7 @@ async function checkFiles(files: readonly string[]): Promise<HistoryReport> {
       }
     }
   }
+
   try {
     return await checkHistory(records())
   } catch (error) {
@@ -92,10 +96,12 @@ function print(report: HistoryReport, terminal: Terminal): void {
     '',
     ...verdicts(report, terminal.paint),
   )
+
   for (const violation of violations) {
     const [title, ...lines] = describeViolation(violation)
     terminal.print('', terminal.paint('red', title!), ...lines)
   }
+
   if (violationCount > violations.length) terminal.print('', `… and ${violationCount - violations.length} more violations.`)
 }
 
@@ -107,10 +113,12 @@ function verdicts({ rules }: HistoryReport, paint: Paint): string[] {
     { title: 'violations', align: 'right' },
     { title: 'undecided', align: 'right' },
   ] as const
+
   const rows = RULE_NAMES.map(rule => {
     const { verdict, checked, violations, undecided } = rules[rule]
     const [text, style] = checked === 0 ? (['nothing to check', 'dim'] as const) : MARKS[verdict]!
     return [rule, { text, style }, String(checked), String(violations), String(undecided)]
   })
+
   return table(columns, rows, paint)
 }

@@ -45,6 +45,7 @@ export const dashboardCommand: Command = {
   async run(args, terminal) {
     const { values, positionals: nodes } = parse(args, OPTIONS)
     if (nodes.length === 0) throw new UsageError('Expected the URLs of the servers, such as postgres://user@host:5432/database')
+
     const port = wholeNumber('--port', values.port, DEFAULT_PORT, 0, 65_535)
     const host = values.host ?? '127.0.0.1'
     const secret = terminal.env.TIDEMARK_SECRET || randomBytes(32).toString('base64url')
@@ -57,6 +58,7 @@ export const dashboardCommand: Command = {
     } finally {
       await db.close()
     }
+
     return EXIT.OK
   },
 }
@@ -65,6 +67,7 @@ async function serve(db: ShownDatabase, { host, port }: { readonly host: string;
   const budget = errorBudget(db)
   const page = dashboard(db, { budget })
   const listener = toNodeListener(page)
+
   const local = LOOPBACK.includes(host)
   // DNS rebinding: another site can point its own host name at 127.0.0.1, and its scripts could then read this page. So a local
   // server answers only requests that name this machine.
@@ -75,6 +78,7 @@ async function serve(db: ShownDatabase, { host, port }: { readonly host: string;
         .writeHead(403, { 'content-type': 'text/plain' })
         .end('this page is for this machine only: open it as 127.0.0.1 or localhost')
   })
+
   try {
     server.listen(port, host)
     await once(server, 'listening').catch(error => Promise.reject(listenErrorOf(error)))

@@ -80,6 +80,7 @@ export const demoCommand: Command = {
       await runProxyDemo({ ...startOptions(values, terminal), ...clusterOptions(values, terminal) }, terminal).catch(explain)
       return EXIT.OK
     }
+
     const fallback = values.regions === true ? DEFAULTS.regionsRounds : DEFAULTS.rounds
     const rounds = wholeNumber('--rounds', values.rounds, fallback, 1, 1_000)
     const demo = await start(values, terminal).catch(explain)

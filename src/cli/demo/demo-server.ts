@@ -111,12 +111,14 @@ export class DemoServer {
         `Expected policy (${POLICY_NAMES.join(', ')}), preset (${PRESET_NAMES.join(', ')}) or lagMs (0 to ${MAX_LAG_MS}).`,
       )
     }
+
     if (policy !== undefined) await this.usePolicy(policy.name)
     if (preset !== undefined && preset !== this.#backend.preset) {
       await this.#backend.usePreset(preset)
       // The old numbers belong to the old preset.
       this.scoreboard.reset('tidemark')
     }
+
     if (lag !== null) await this.#backend.setLag(lagMs)
     if (form.has('reset')) this.scoreboard.reset()
     this.#web.sendState(res)

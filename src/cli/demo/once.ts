@@ -37,6 +37,7 @@ async function runPolicy(url: string, policy: PolicyName, lagMs: number, { round
   const deadline = performance.now() + POLICY_MS
   let ended = false
   const persist = (request: () => Promise<string>) => persistently(request, deadline, signal)
+
   const author = async (index: number) => {
     const browser = new Browser(url, signal)
     for (let round = 1; round <= rounds && performance.now() < deadline; round++) {
@@ -51,6 +52,7 @@ async function runPolicy(url: string, policy: PolicyName, lagMs: number, { round
       if (index === 0) onProgress(`${policy}: round ${round} of ${rounds} …`)
     }
   }
+
   const follower = async () => {
     const browser = new Browser(url, signal)
     while (!ended) {
@@ -58,6 +60,7 @@ async function runPolicy(url: string, policy: PolicyName, lagMs: number, { round
       await sleep(FOLLOWER_PAUSE_MS, undefined, { signal })
     }
   }
+
   const authors = Promise.all(Array.from({ length: AUTHORS }, (_, index) => author(index))).finally(() => {
     ended = true
   })
@@ -88,6 +91,7 @@ export function evaluate(scores: readonly Score[], primary: string, preset: Pres
     if (violations === 0) continue
     return { kind: 'failed', text: `${title}: ${violations} reads missed the author’s own write. That must never happen.` }
   }
+
   // With the preset `quorum`, the freshest node that answers serves a read, and that may be the primary.
   for (const { name, followerReadsByNode } of preset === 'quorum' ? [anyReplica] : [anyReplica, tidemark]) {
     const onPrimary = followerReadsByNode[primary] ?? 0
@@ -96,10 +100,12 @@ export function evaluate(scores: readonly Score[], primary: string, preset: Pres
       return { kind: 'failed', text }
     }
   }
+
   if (tidemark.ownReads === 0 || anyReplica.violations === 0) {
     const text = `Inconclusive: with any replica ${anyReplica.violations} of ${anyReplica.ownReads} reads missed the author’s own write. Try a larger --lag.`
     return { kind: 'inconclusive', text }
   }
+
   const text = `With any replica ${anyReplica.violations} of ${anyReplica.ownReads} own reads missed the author’s write; with Tidemark none of ${tidemark.ownReads}, and replicas served ${percentage(tidemark, primary)} of all reads.`
   return { kind: 'proved', text }
 }

@@ -94,6 +94,7 @@ async function show(
   const startedAt = performance.now()
   const answer = await answered(read, 'This read failed', res, context)
   if (answer === undefined) return
+
   const { rows, node, mayLack, token } = answer
   const elapsedMs = performance.now() - startedAt
   const missing = own !== undefined && isMissing(own, author, rows) ? own : undefined

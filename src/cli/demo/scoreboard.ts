@@ -90,6 +90,7 @@ export class Scoreboard<Name extends string = string> {
       tally.ownLatencies[tally.ownReads % LATENCIES] = elapsedMs
       tally.ownReads++
     }
+
     if (missed) tally.violations++
     if (lossReported) tally.lostWritesReported++
     if (onPrimary) tally.primaryReads++

@@ -25,6 +25,7 @@ export async function serveHttp(proxy: RunningProxy, { host, port }: Address, te
     ['/metrics', metrics.scrape],
     ['/health', () => healthOf(proxy, terminal.signal)],
   ])
+
   const page = dashboard(proxy.db)
   const showPage = toNodeListener(page)
   const server = createServer((request, response) => {
@@ -39,15 +40,18 @@ export async function serveHttp(proxy: RunningProxy, { host, port }: Address, te
         .catch((error): HttpReply => [500, describeError(error)])
         .then(answer => send(response, answer))
   })
+
   const close = () => {
     page.close()
     metrics.close()
     server.close().closeAllConnections()
   }
+
   await once(server.listen(port, host), 'listening').catch(error => {
     close()
     throw new Error(`cannot listen on port ${port} of ${host} (${error.code}); choose another address with --http`)
   })
+
   if (!isLoopback(host)) terminal.warn(`warning: anybody who can reach ${host} can see the dashboard: it has no authentication`)
   return { url: `http://${host.includes(':') ? `[${host}]` : host}:${(server.address() as AddressInfo).port}/`, close }
 }
@@ -67,10 +71,12 @@ async function metricsOf(proxy: RunningProxy): Promise<{ scrape(): Promise<HttpR
   const client = requirePeer<typeof import('prom-client')>('prom-client', '--http')
   const register = new client.Registry()
   const exporter = await prometheus(proxy.db, { register })
+
   const metrics = PROXY_METRICS.map(({ name, kind, help, labels, samples }) => ({
     metric: new client[kind]({ name, help, labelNames: labels, registers: [register] }),
     samples,
   }))
+
   const scrape = async (): Promise<HttpReply> => {
     // An idle process exports nothing about its servers, and the proxy has no canary that would keep it awake.
     await settleWithin(systemClock, WAKE_MS, async () => proxy.db.wake?.())
@@ -80,5 +86,6 @@ async function metricsOf(proxy: RunningProxy): Promise<{ scrape(): Promise<HttpR
     }
     return [200, await register.metrics(), register.contentType]
   }
+
   return { scrape, close: () => exporter.close() }
 }

@@ -66,21 +66,25 @@ export const proxyCommand: Command = {
     const { options, offBy, http, drainMs } = settings()
     terminal.signal.throwIfAborted()
     const starting = openProxy({ ...options, logger })
+
     const reload = async (started: RunningProxy) => {
       const next = settings()
       const changes = await started.reload(next.options)
       terminal.print(`Reloaded${changes.length === 0 ? '' : `: ${changes.join('; ')}`}.`, ...offLines(next.offBy))
     }
+
     terminal.onHangUp = () => {
       if (terminal.signal.aborted) return
       starting
         .then(reload)
         .catch(error => logger.warn(`nothing was reloaded, and the previous values remain in effect: ${describeError(error)}`))
     }
+
     const proxy = await starting.catch(error => {
       // With a cause, a server has not answered. The command line may be right.
       throw error instanceof ConfigurationError && error.cause !== undefined ? error : usageErrorOf(error)
     })
+
     let page: Awaited<ReturnType<typeof serveHttp>> | undefined
     try {
       page = http && (await serveHttp(proxy, http, terminal))
@@ -96,6 +100,7 @@ export const proxyCommand: Command = {
       await proxy.close({ drainMs })
       page?.close()
     }
+
     return EXIT.OK
   },
 }

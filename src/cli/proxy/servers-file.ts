@@ -47,8 +47,10 @@ export function parseServersFile(bytes: Buffer, fileName: string, hasOtherUrls =
         : error
     }
   }
+
   if (servers.nodes.length + servers.balanced.length === 0 && !hasOtherUrls)
     throw new ConfigurationError(`${fileName} lists no server`)
+
   return servers
 }
 

@@ -53,6 +53,7 @@ export function settingsOf(args: readonly string[], env: NodeJS.ProcessEnv, warn
     const text = env[variableOf(name)]?.trim().replace(/^(["'])((?:(?!\1).)*)\1$/s, '$2')
     return text ? reader(variableOf(name), text) : undefined
   }
+
   const amount = (name: Name, unit: number, min: number, max: number) =>
     read(name, (where, text) => unit * wholeNumber(where, text, 0, min, max))
   const given = positionals.length > 0 ? positionals : urlsIn(env[variableOf('urls')] ?? '')
@@ -62,13 +63,16 @@ export function settingsOf(args: readonly string[], env: NodeJS.ProcessEnv, warn
   if (nodes.length + balanced.length === 0) {
     throw new UsageError(`Expected the servers' URLs, such as postgres://user:password@host/database, or ${variableOf('urls')}`)
   }
+
   const [cert, key] = [read('tls-cert', fileOf), read('tls-key', fileOf)]
   if ((cert === undefined) !== (key === undefined)) throw new UsageError('--tls-cert and --tls-key must be used together')
+
   const authority = read('authority', (_, text) => text)
   /** What keeps replicas off. A flag or a variable comes first, since no reload takes it back. */
   const offBy =
     read('no-replicas', (where, text) => (flagOf(where, text) ? `${where}, until a restart without it` : undefined)) ??
     (listed?.noReplicas && 'the line no-replicas in the --servers file')
+
   const options: ProxyOptions = {
     nodes,
     balanced,
@@ -91,6 +95,7 @@ export function settingsOf(args: readonly string[], env: NodeJS.ProcessEnv, warn
     maxMessageBytes: amount('max-message-mb', MEGABYTE, 1, 1_024),
     loginTimeoutMs: amount('login-timeout', 1_000, 1, 600),
   }
+
   const drainMs = amount('drain-timeout', 1_000, 0, 86_400) ?? DRAIN_SECONDS * 1_000
   return { options, offBy, http: read('http', addressOf), drainMs }
 }

@@ -36,6 +36,7 @@ export function describeReport({ ok, nodes, findings, authority }: StatusReport,
     node.stalenessMs === undefined ? '-' : duration(node.stalenessMs),
     node.version === undefined ? '-' : printable(node.version),
   ])
+
   return [
     ...table(hasRegions ? [{ title: 'region' }, ...COLUMNS] : COLUMNS, rows, paint),
     ...(authority === undefined ? [] : ['', describeAuthority(authority)]),

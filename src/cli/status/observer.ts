@@ -53,6 +53,7 @@ export class Observer {
       connectTimeoutMs: TIMEOUT_MS,
       logger: { warn: () => {} }, // The report contains the same findings.
     }
+
     this.#signal = signal
     this.#hasAuthority = authority !== undefined
     try {
@@ -91,11 +92,13 @@ export class Observer {
     // Nobody knows the region of servers that have never answered.
     const isUnknown = region === undefined && !isOnly
     const statuses = isUnknown ? servers.map(({ name }) => unheard(name, 'no response')) : await this.#statuses(group)
+
     const reports = servers.map(server => ({
       status:
         statuses.find(({ node }) => node === server.name) ?? unheard(server.name, 'is another address of a server in this list'),
       server,
     }))
+
     return {
       nodes: reports.map(({ status, server }) => ({ ...status, region, version: server.facts?.version })),
       findings: isUnknown ? serverFindings(reports, false) : findingsOf(reports, this.#admin.advice, region),
@@ -112,6 +115,7 @@ export class Observer {
       if (!(error instanceof ConfigurationError)) throw error
       return servers.map(({ name }) => unheard(name, error.message))
     }
+
     // A replica's staleness is known only after it has applied a position that Tidemark saw on the primary before.
     const isOpen = ({ usable, role, stalenessMs }: ServerStatus) => usable && role === 'replica' && stalenessMs === undefined
     // If a second server takes writes, the primary is asked again whether it still is one.

@@ -139,6 +139,7 @@ function meaning(token: ExplainedToken): string[] {
       'The writes belong to several timelines, because of a failover. Tidemark reports a write as possibly lost if the current timeline lacks it.',
     )
   }
+
   if (reads.length > 0) lines.push('With monotonic reads, the same rule applies to the positions that the holder has read.')
   if (token.bound) lines.push('If another user presents this token, Tidemark ignores it.')
   return lines

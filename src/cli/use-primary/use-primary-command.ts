@@ -68,11 +68,13 @@ export const usePrimaryCommand: Command = {
     if (name === undefined || urls.length === 0 || URL.canParse(name)) {
       throw new UsageError('Expected the name of a server, such as db-2, and then the URLs of all servers')
     }
+
     if (engineOf(urls[0]!).name !== 'postgres') {
       throw new UsageError(
         'This command needs PostgreSQL, because MySQL and MariaDB store no decision. Set read_only = ON on every server but the primary, or use an authority',
       )
     }
+
     const specs = specsOf(urls)
     const chosen = find(name, specs)
     const driver = await loadDriver()
@@ -122,10 +124,12 @@ async function queryServer({ id: name, clientConfig }: PostgresNodeSpec, driver:
 function checked(name: string, servers: readonly Server[]): ServerRow {
   const chosen = servers.find(server => server.name === name)!
   if ('problem' in chosen) throw refusal(`${name} is unreachable or rejected the connection: ${chosen.problem}`)
+
   const { answer } = chosen
   if (answer.recovering) {
     throw refusal(`${name} is a standby. To make it the primary, promote it first: SELECT pg_promote()`)
   }
+
   for (const other of servers) {
     if ('problem' in other) continue
     const { system, database } = other.answer
@@ -136,6 +140,7 @@ function checked(name: string, servers: readonly Server[]): ServerRow {
       )
     }
   }
+
   return answer
 }
 
@@ -193,6 +198,7 @@ function describe(name: string, database: string, others: readonly Other[]): str
       ]
     return []
   })
+
   return [
     `${name} is the primary now, for all processes that use the database ${printable(database)}.`,
     'They switch within seconds, or at their next request if they are idle. Each logs the change.',

@@ -21,10 +21,12 @@ export function verdictOf({ violations, conclusive, inconclusive, reads, paths, 
     const text = `The guarantee does not hold: ${violations} violations in ${reads} reads through Tidemark. That must never happen.`
     return { kind: 'violated', text }
   }
+
   if (regions?.equalAfterMs === null) return { kind: 'violated', text: 'The regions still differed 10 s after the last request.' }
   if (regions !== undefined && regions.followers.local < LOCAL_SHARE * regions.followers.reads) {
     return { kind: 'violated', text: `Only ${localOf(regions)}.` }
   }
+
   if (!conclusive) return { kind: 'inconclusive', text: `Inconclusive: ${inconclusive.join('; ')}.` }
   const text =
     `The guarantee holds: none of ${reads} reads through Tidemark on ${paths.length} paths missed a write; ` +
@@ -50,6 +52,7 @@ export function describeReport(report: VerifyReport & Pick<Target, 'changed'>, p
     ...['', '', '', ''],
     milliseconds(stalenessMs),
   ])
+
   return [
     ...table(COLUMNS, [...paths.map(rowOf), ...controls], paint),
     ...(regions === undefined ? [] : describeRegions(regions)),

@@ -80,6 +80,7 @@ export const verifyCommand: Command = {
   async run(args, terminal) {
     const { values, positionals } = parse(args, OPTIONS)
     const open = targetOf(values, positionals)
+
     const options: VerifyOptions = {
       durationMs: wholeNumber('--duration', values.duration, DEFAULTS.durationS, 1, MAX_DURATION_S) * 1_000,
       rate: wholeNumber('--rate', values.rate, values.embedded ? DEFAULTS.embeddedRate : DEFAULTS.rate, 1, MAX_RATE),
@@ -89,6 +90,7 @@ export const verifyCommand: Command = {
       onProgress: progress => terminal.progress(describeProgress(progress)),
       onWarning: message => terminal.warn(`warning: ${message}`),
     }
+
     if (!values.regions) return show(await verifyCluster(open, options, values, terminal), values.json === true, terminal)
     terminal.progress('Starting 3 regions, each with a primary and a replica …')
     return show({ ...(await verifyRegions(options)), changed: [] }, values.json === true, terminal)

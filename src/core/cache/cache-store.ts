@@ -42,6 +42,7 @@ export function memoryCacheStore(options: MemoryCacheStoreOptions = {}): CacheSt
     maxEntries: number({ integer: true, min: 1, max: MAX_ENTRIES }),
     now: CALLBACK,
   })
+
   const { maxEntries = 10_000, now = systemClock.now } = options
   // Resolution 0 makes the cache read the clock at each access. Otherwise it could return a value shortly after
   // its expiry.

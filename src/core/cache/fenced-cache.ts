@@ -194,6 +194,7 @@ class StoredCache implements FencedCache {
       publishResult('bypassed')
       return load(session)
     }
+
     // Commit wait waits for replicas, not for caches. So a recent position would not do here.
     const read = session.optionsCall?.options
     const isLatest = isTokenless(session.needsOf(optInOf(read)).guarantee) || read?.guarantee === 'latest'
@@ -204,12 +205,14 @@ class StoredCache implements FencedCache {
       publishResult('bypassed')
       return load(session)
     }
+
     const found = await this.#callStore(db, 'get', () => this.#store.get(key))
     const entry = found?.value === undefined ? undefined : parse(found.value)
     const hasValue = entry !== undefined && 'value' in entry
     const serves = hasValue && positionOf(entry)?.includes(needed) === true
     publishResult(found === undefined ? 'failed' : serves ? 'hit' : hasValue ? 'refused' : 'miss')
     if (serves) return entry.value as T
+
     const loadAndFill = async () => {
       const reader = session.fork() as S
       const before = reader.history
@@ -223,6 +226,7 @@ class StoredCache implements FencedCache {
         session.served.degradeTo(reader.served.freshness)
       }
     }
+
     // A running load began before this call. So it may lack a commit that `latest` must show.
     return isLatest ? (await loadAndFill()).value : (this.#loadOnce(key, needed, loadAndFill) as Promise<T>)
   }
@@ -301,6 +305,7 @@ class StoredCache implements FencedCache {
       if (set === undefined) return undefined
       if (set.value) return true
     }
+
     return undefined
   }
 

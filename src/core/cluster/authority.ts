@@ -218,6 +218,7 @@ export class AuthorityFollower {
     if ('value' in answer) await this.#follow(answer.value)
     else this.#miss(answer.cause)
     if (this.#isStopped || signal !== this.#signal) return
+
     this.#isQuerying = false
     this.#answeredAt = clock.now()
     this.#queryIn(this.#isOutdated ? SHORTEST_PAUSE_MS : this.#nextPause())
@@ -241,6 +242,7 @@ export class AuthorityFollower {
       }
       send()
     })
+
     try {
       return { value: await untilAborted(first, signal) }
     } catch (cause) {
@@ -285,6 +287,7 @@ export class AuthorityFollower {
       const used = named.filter(({ twinOf }) => twinOf === undefined)
       return used.find(({ reachable }) => reachable) ?? used[0] ?? named[0]
     }
+
     const internalQuery = this.#signal
     let node = find()
     if (node === undefined) {
@@ -292,6 +295,7 @@ export class AuthorityFollower {
       await refresh()
       node = find()
     }
+
     // Meanwhile the authority may have been asked again. The later answer counts.
     if (this.#isStopped || internalQuery !== this.#signal) return
     if (node !== undefined) {
@@ -303,6 +307,7 @@ export class AuthorityFollower {
       this.#named = this.#nobody(problem)
       this.#report(problem, problem, 'Writes are refused. Add that server to the configuration, or fix the connection to it')
     }
+
     this.#appoint()
   }
 

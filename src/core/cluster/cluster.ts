@@ -403,6 +403,7 @@ export class Cluster extends ClusterPositions {
       if (this.primary === node) this.primary = undefined
       return
     }
+
     if (isGtidSnapshot(seen)) this.#succession.claimWithGtids(node, seen, before)
     else {
       // Without a position in this very answer, an older one must not be recorded as the primary's present position.
@@ -410,6 +411,7 @@ export class Cluster extends ClusterPositions {
       if (seen.epoch === undefined || node.lineage === undefined) return
       this.#succession.claim(node, seen.epoch, node.lineage, seen, before)
     }
+
     if (node === this.#succession.inUse?.node) this.#succession.answered(seen.sentAt)
   }
 
@@ -457,6 +459,7 @@ export class Cluster extends ClusterPositions {
     for (const { stray, primary } of this.#succession.takeStrays()) {
       publish('tidemark:stray', () => ({ db: this.name, node: stray.node.id, primary: primary.id, lineage: stray.lineage }))
     }
+
     for (const node of this.nodes) {
       if (node.usable) this.setProblem(node, this.rivalTimelines.problemOf(node))
       const claim = this.#succession.claims.of(node)
@@ -479,6 +482,7 @@ export class Cluster extends ClusterPositions {
       this.#timelineSince = seen.sentAt
       this.ancestry = this.#ancestryOf(lineage, seen, before)
     }
+
     const isNew = this.primary !== node || isLater(lineage, this.lineage)
     const previous = this.#lastPrimary
     this.#lastPrimary = node

@@ -108,6 +108,7 @@ export class Monitor {
       wake: options.wake ?? (() => {}),
       accessTo: options.accessTo ?? (() => undefined),
     }
+
     this.#context = context
     this.#pollers = cluster.nodes.map(node => new Poller(node, context))
     waitingRoom.onNeeded = () => this.nudge()
@@ -183,6 +184,7 @@ export class Monitor {
       })
       return this.#refreshing
     }
+
     // The polls under way may have been sent before the event that the caller wants to hear of. So this call waits for
     // the next ones, and shares them with all calls that come meanwhile.
     this.#nextRefresh ??= this.#refreshing.then(() => {
@@ -362,12 +364,14 @@ class Poller {
     } catch (error) {
       answer = { error }
     }
+
     // A short standstill may have cost the poll its time. After a long one, even an answer is out of date.
     const wasInterrupted = standstillMs() > (answer.seen === undefined ? 2 * tickMs : timeoutMs + 4 * tickMs)
     if (wasInterrupted && repeats > 0 && !this.#stopped) {
       if (this.#wasFrozen) wake()
       return this.probe(timeoutMs, repeats - 1)
     }
+
     this.#activeAt = clock.now()
     return answer
   }
@@ -405,6 +409,7 @@ class Poller {
     if (!cluster.writable) return Math.min(node.reachable ? BEHIND_PAUSE_MS : RECONNECT_PAUSE_MS, pollIntervalMs)
     // Earlier answers are of no use if the node cannot serve, or if its answers may not be remembered.
     if (!node.usable || node.balanced) return pollIntervalMs
+
     const somebodyWaits = waitingRoom.size > 0
     const { isMissed, lagMs, latencyMs, role } = node
     if (role === 'replica' && waitingRoom.needs(node))
@@ -414,6 +419,7 @@ class Poller {
       const busyMs = latencyMs * (1 + ROUND_TRIPS_PER_STATEMENT * Math.max(0, inFlightOn(cluster.nodes) - 1))
       return Math.min(BEHIND_PAUSE_MS, pollIntervalMs, Math.max(MIN_PAUSE_MS, busyMs, lagMs * PART_OF_LAG_WHEN_MISSED))
     }
+
     if (role === 'primary' && cluster.numbering?.awaitsPrimary) return Math.min(MAX_URGENT_PAUSE_MS, pollIntervalMs)
     // No read waits for the primary, and faster polls would slow its writes. But the replicas' delay is measured by its position.
     return somebodyWaits || cluster.isBehind(node) ? Math.min(BEHIND_PAUSE_MS, pollIntervalMs) : pollIntervalMs

@@ -49,6 +49,7 @@ export class Renewal {
     // Without an answer there is no connection to keep.
     if (last === undefined) return false
     if (last.incarnation !== node.incarnation && !node.balanced) return true
+
     const { primary } = this.#cluster
     // If another system answers at the primary's address, the other addresses may have moved with it.
     const isMissing = primary === undefined || (primary.reachable && !primary.usable)
@@ -60,11 +61,13 @@ export class Renewal {
       this.#pauseMs = SHORTEST_PAUSE_MS
       return false
     }
+
     const now = this.#clock.now()
     this.#since ??= now
     this.#share ??= 0.5 + this.#clock.random() / 2
     this.#pauseMs = Math.min(this.#pauseMs, takesNoWrites ? LONGEST_WITHOUT_WRITES_MS : LONGEST_PAUSE_MS)
     if (now - this.#since < this.#pauseMs * this.#share) return false
+
     this.#since = this.#renewedAt = now
     this.#pauseMs *= 2
     return true

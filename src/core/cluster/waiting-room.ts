@@ -79,6 +79,7 @@ export class WaitingRoom {
   wait(timeline: string, offset: bigint, budgetMs: number, signal?: AbortSignal, target: Target = ANY_REPLICA): Promise<Woken> {
     if (signal?.aborted) return Promise.reject(signal.reason)
     if (this.#waits.size >= this.#maxWaiting || budgetMs <= 0) return Promise.resolve('timed-out')
+
     this.onWanted(timeline, offset, true)
     return new Promise((resolve, reject) => {
       const end = (how: Woken) => {

@@ -31,6 +31,7 @@ export function commitWaitParts<N>(
   const commitWaitMs = commitWaitMsOf(config)
   const context = { ...parts, board: boardOf(entries, byNode), pollTimeoutMs }
   if (commitWaitMs === undefined) return { onUnheldWrite: unheldWritesLogger(context) }
+
   const inSync = new InSync(commitWaitMs, {
     ...context,
     get readsFromReplicas() {
@@ -71,6 +72,7 @@ function unheldWritesLogger({ board, cluster, clock, pollTimeoutMs, log }: Unhel
       `this process writes without commit wait, and another one has it (${by}). That process can miss these writes for ${boundMs} ms. If it reads them, add commitWaitMs: ${boundMs} here (the proxy: --commit-wait-ms)`,
     )
   }
+
   return () => {
     if (clock.now() < dueAt || !cluster.writable) return
     dueAt = clock.now() + CHECK_EVERY_MS

@@ -24,6 +24,7 @@ export function followAuthority(
     for (const node of database.nodes) node.renewProbe?.()
     return monitor.refresh()
   }
+
   const warn = (message: string) => database.warn(message)
   return new AuthorityFollower(authority, { cluster, clock, timeoutMs, refresh, warn, isIdle: () => monitor.isResting })
 }

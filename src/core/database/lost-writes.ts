@@ -39,6 +39,7 @@ export class LostWrites {
     // A token of another system, such as a test server, tells nothing about this one.
     const isOurs = (timeline: string) => timeline.startsWith(`${system}/`) || numbering?.keptOf(timeline) !== undefined
     if (!position.entries.some(entry => isOurs(entry.lineage))) return
+
     const now = this.#clock.now()
     if (lineage !== this.#timeline) {
       this.flush()
@@ -47,6 +48,7 @@ export class LostWrites {
       this.#sessions = new WeakSet()
     }
     if (this.#sessions.has(session)) return
+
     this.#sessions.add(session)
     if (this.#count === 0) this.#dueAt = Math.max(now + GATHER_MS, this.#quietUntil)
     const isCutOff = position.entries.every(entry => entry.lineage === cutOffFrom(entry.lineage))

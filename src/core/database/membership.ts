@@ -53,6 +53,7 @@ export class Membership<S extends NodeSpec, N extends EngineNode> {
     const { engine, cluster, monitor, byNode, ladder, writePolicy, warn } = this.#context
     if (cluster.nodes.some(({ id }) => id === spec.id))
       throw new ConfigurationError(`a server called "${spec.id}" already exists`)
+
     // Writes that are acknowledged already have this many copies, whatever the policy asks for with one node more.
     const acknowledged = this.acknowledgedBy
     const node = cluster.add(spec)
@@ -65,12 +66,14 @@ export class Membership<S extends NodeSpec, N extends EngineNode> {
       cluster.remove(node)
       throw error
     }
+
     await monitor.add(node)
     const { twinOf } = node
     if (twinOf !== undefined) {
       await this.remove(spec.id)
       throw new ConfigurationError(`${twinOf.id} and ${node.id} are two addresses of the same server; list it once`)
     }
+
     if (!node.usable) warn(skippedNodeWarning(node))
   }
 
@@ -98,12 +101,14 @@ export class Membership<S extends NodeSpec, N extends EngineNode> {
     if (node === cluster.primary && node.usable) {
       throw new ConfigurationError(`${name} is the primary; promote another server before you remove it`)
     }
+
     // An authority's choice may leave. Then there is no primary until the authority names another server.
     if (engine.authority === undefined && node === cluster.appointed) {
       throw new ConfigurationError(
         `${name} was chosen by usePrimary(); choose another server, or call usePrimary(undefined), before you remove it`,
       )
     }
+
     const rest = cluster.nodes.filter(each => each !== node)
     // One copy of each write may leave with the node.
     checkQuorums(ladder, writePolicy, { nodes: rest }, Math.max(0, this.acknowledgedBy - 1))

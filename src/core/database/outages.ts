@@ -142,6 +142,7 @@ export class Outages {
       this.#stuck.skip()
       return
     }
+
     const { maxLagMs, stuckMs } = this.#cluster.lagLimits
     const areStuck = this.#fallsBack && replicas.every(({ servers }) => servers.behindMs > stuckMs)
     if (!this.#stuck.raised && this.#stuck.update(Number(areStuck), now)) {

@@ -41,16 +41,19 @@ export class Primaries {
         this.#warn(`${primary.id} leads to a new system (${system}, after ${this.#system}), which is used from now on`)
       this.#system = system
     }
+
     if (primary !== undefined && this.#disputes.size > 0) this.#disputes.clear()
     // While the servers are still being asked, there is nothing to tell yet.
     if (dispute !== undefined && !isContested && !this.#disputes.has(dispute)) {
       this.#disputes.add(dispute)
       this.#warn(`no server is used as the primary: ${dispute}`)
     }
+
     if (primary !== undefined && primary !== this.#primary) {
       if (this.#primary !== undefined) this.#warn(`${primary.id} is the primary now, after ${this.#primary.id}`)
       this.#primary = primary
     }
+
     if (!nodes.includes(node)) this.#logged.delete(node)
     // Nor is there while the old primary is asked whether it has been replaced, or about a silent server.
     else if (!isContested && dispute === undefined && this.#isNew(node))

@@ -58,6 +58,7 @@ export function logProblems(cluster: Cluster, warn: (message: string) => void, {
   const { dispute, nodes, primary } = cluster
   // One line has said that the primary serves everything.
   if (primary?.refusal !== undefined) return
+
   const unusable = nodes.filter(node => !node.usable)
   // In a dispute the servers work, and the operator has to choose one of them. That is no reason to fail.
   if (unusable.length === nodes.length && !patient && dispute === undefined) {
@@ -65,14 +66,17 @@ export function logProblems(cluster: Cluster, warn: (message: string) => void, {
     const message = nodes.every(failedToConnect) ? withAdvice(problem, NO_CONNECTION_ADVICE) : problem
     throw new ConfigurationError(message, { cause: unusable[0]?.problem?.cause })
   }
+
   if (dispute !== undefined) warn(`no server is used as the primary: ${dispute}`)
   for (const node of unusable) {
     if (dispute === undefined || !describeProblem(node).includes(dispute)) warn(skippedNodeWarning(node))
   }
+
   if (nodes.length > unusable.length && !nodes.some(node => node.role === 'replica')) {
     const problem = 'no replica can be used: every read goes to the primary'
     warn(nodes.length === 1 ? withAdvice(problem, ONE_SERVER_ADVICE) : problem)
   }
+
   if (primary === undefined && dispute === undefined) warn(noPrimaryWarning(nodes, isRemoteRegion))
 }
 

@@ -125,6 +125,7 @@ class ReadCounter {
         byRungAndGuarantee.add(`${rung} ${guarantee}`, count)
       }
     }
+
     return {
       byRung: byRung.snapshot(),
       byGuarantee: byGuarantee.snapshot(),

@@ -26,15 +26,18 @@ export function findCutOffWrites(session: Session, context: SettlingContext): Pr
   const { cluster, clock } = context
   const { primary, lineage, numbering, log } = cluster
   if (primary === undefined || lineage === undefined || log.newest === undefined || numbering !== undefined) return undefined
+
   const { history, grewAt } = session.causal
   const met = allWrites(history).join(history.reads).offsetIn(lineage) ?? 0n
   if (met === MAX_OFFSET || !isBeyond(met, log.newest)) return undefined
+
   // A token store keeps no times. There, a replica that has the position spares the poll.
   const isExplained =
     grewAt === undefined
       ? cluster.nodes.some(node => node.usable && node.hasApplied(lineage, met))
       : clock.wallNow() - grewAt <= clock.now() - primary.locatedAt
   if (isExplained) return undefined
+
   return pollPrimary(context, position => {
     const end = position.offsetIn(lineage)
     if (end === undefined || !isBeyond(met, end)) return undefined

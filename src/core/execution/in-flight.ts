@@ -167,15 +167,18 @@ export class InFlight<L extends Lease> {
       this.#endDeposed()
       return
     }
+
     const isBack = primary.reachable && this.#wasLost
     this.#wasLost = !primary.reachable
     const isReborn = isBack && primary.incarnation !== this.#incarnation
     if (primary === this.#primary && lineage === this.#timeline && !isReborn) return
+
     const isFirst = this.#primary === undefined
     this.#primary = primary
     this.#timeline = lineage
     this.#incarnation = primary.incarnation
     if (isFirst) return
+
     for (const use of this.#uses) if (use.successor === NOT_YET_KNOWN) use.successor = primary.id
     this.#end(use => isReplaced(use, primary, lineage))
     this.#turnAway(({ toPrimary }) => toPrimary)

@@ -96,6 +96,7 @@ export class LogFlusher {
       this.#failed(error)
       this.want(lineage, greatest, isAwaited)
     }
+
     this.#isFlushing = false
     this.#schedule()
   }

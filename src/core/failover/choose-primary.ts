@@ -119,17 +119,21 @@ function start(evidence: Evidence): Choice {
   const writers = evidence.claims.all
   const { nodes } = evidence
   if (!writers.some(isLive)) return { action: 'keep', rule: 'start' }
+
   const witness = newestOf(nodes.filter(countsAsEvidence), ({ decided }) => decided)!
   const decided = writers.filter(claim => claim.decided >= witness.decided)
   if (decided.length === 0) return refuse('start', { kind: 'outdated', writers, witness })
+
   const best = decided.length === 1 ? decided : decided.filter(claim => isFollowed(claim, nodes))
   if (best.length > 1) return refuse('start', { kind: 'split-brain', writers, followed: 'each' })
+
   const one = best[0] ?? soleCommitter(decided)
   if (one === undefined) {
     const isUnreported =
       witness.executed && !nodes.some(({ role, executed }) => role === 'replica' && executed?.source !== undefined)
     return refuse('start', { kind: 'split-brain', writers, followed: isUnreported ? 'unreported' : 'none' })
   }
+
   if (!isLive(one)) return refuse('start', { kind: 'unreachable', node: one.node })
   const elsewhere = standbyOfUnreachableSource(one, nodes)
   if (elsewhere !== undefined) return refuse('start', { kind: 'outdated', writers, witness: elsewhere })

@@ -85,6 +85,7 @@ export class Claims {
       known.decided = Math.max(known.decided, decided)
       return
     }
+
     if (isRebuilt) this.#firstWith.set(timelineId, undefined)
     else if (!this.#firstWith.has(timelineId)) this.#firstWith.set(timelineId, node)
     this.#byNode.set(node, {

@@ -43,8 +43,10 @@ export function divergedStandbyProblem(
 ): NodeProblem | undefined {
   const { lineage } = present
   if (!isOnOlderTimeline(node, lineage)) return undefined
+
   const verdict = present.verdict(node.lineage!, node.applied!)
   if (verdict === 'preserved' || (verdict === 'unknown' && now - since < GRACE_MS)) return undefined
+
   const certainty = verdict === 'unknown' ? 'seems to have' : 'has'
   const [own, primarys] = [node.lineage!, lineage!].map(name => readableTimeline(name) ?? name)
   return {

@@ -36,10 +36,12 @@ export class RivalTimelines {
       this.#own = chosen
       this.#rival = undefined
     }
+
     const own = this.#own
     this.#isWriting = false
     // No promotion begins the first timeline. Servers with GTIDs are compared by `replica-gtids.ts`.
     if (own === undefined || own.timelineId === FIRST_TIMELINE_ID || own.seen.executed !== undefined) return
+
     for (const claim of nodes.map(claimOf)) {
       if (claim === own || claim?.lineage !== own.lineage) continue
       this.#isWriting = true

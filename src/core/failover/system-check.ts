@@ -93,6 +93,7 @@ export class SystemCheck {
     const leader = nodes.find(({ definesCluster }) => definesCluster) ?? inUse
     const next = leader && this.#answers.get(leader)
     if (next === undefined || next.system === this.system || isRefusingReplica(next)) return undefined
+
     const answers = new Map<Node, Observation>()
     for (const node of nodes) {
       const seen = node.reachable ? this.#answers.get(node) : undefined
@@ -100,6 +101,7 @@ export class SystemCheck {
       if (seen?.system === next.system) answers.set(node, seen)
       else if (!abstains || node === leader || node === inUse || this.#objections.get(node) === next.system) return undefined
     }
+
     // A server without a volume is a new system after each of its starts.
     const former = this.former ?? this.system
     const silent = nodes.filter(node => !node.reachable)
@@ -117,10 +119,12 @@ export class SystemCheck {
         reason: `accepts writes but was never promoted, so it cannot replace the configured primary ${awaited.id}, which has not responded yet. If it is the primary, configure it as the primary`,
       }
     }
+
     const { system } = seen
     if (system === this.system) return undefined
     if (this.#members.primary?.refusal !== undefined)
       return { reason: 'cannot be compared with a primary that reports no positions' }
+
     return {
       reason: `belongs to another system (${system}) than the rest of the cluster (${this.system}): it is not a replica of this primary. Check its address. After a major upgrade, every address must lead to the new system`,
     }

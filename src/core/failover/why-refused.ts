@@ -48,13 +48,16 @@ export function whyRefused({ node, timelineId, isStray }: Claim, choice: Choice,
   if (choice.action === 'refuse') return `is not used as the primary: ${whyNoPrimary(choice.refusal)}`
   const next = choice.action === 'renumber' ? choice.claim.node : undefined
   if (next === node) return 'was promoted, and is about to be used'
+
   const chosen = appointed?.node ?? next
   if (chosen !== undefined) return `accepts writes, but ${chosen.id} was chosen as the primary. It receives no queries.`
   if (inUse === undefined) return 'accepts writes, but Tidemark does not know yet whether it is the primary'
+
   if (node.executed !== undefined && (isStray || timelineId <= inUse.timelineId)) {
     const what = isStray ? 'is a stray: it was promoted while' : 'accepts writes, as an old primary would, although'
     return `${what} ${inUse.node.id} is the primary (split brain), and receives no queries. Make it a read-only replica. If it should be the primary, point the replicas at it.`
   }
+
   if (timelineId < inUse.timelineId && node === inUse.node)
     return `is an old primary: it is on timeline ${timelineId}, but its address led to timeline ${inUse.timelineId} before. Check the address. If it should be the primary, ${howToChoose(node)}`
   if (timelineId < inUse.timelineId || (timelineId === inUse.timelineId && !isStray && !isLive(inUse)))
@@ -62,6 +65,7 @@ export function whyRefused({ node, timelineId, isStray }: Claim, choice: Choice,
   if (!isStray && timelineId === inUse.timelineId)
     return `is one of two primaries (split brain): it accepts writes on the same timeline as ${inUse.node.id}, like a copy that follows no server, and receives no queries. Rebuild it as a standby.`
   if (!isStray) return `was promoted, and Tidemark is checking whether ${inUse.node.id} is still the primary`
+
   return (
     `is a stray: it was promoted (timeline ${timelineId}) while the primary ${inUse.node.id} kept running (split brain), and receives no queries. Rebuild it as a standby. ` +
     `If it should be the primary, run: npx --no tidemark use-primary NAME URL…`

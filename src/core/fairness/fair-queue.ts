@@ -84,6 +84,7 @@ export class FairQueue {
   join(caller: Caller, hasRoom: HasRoom, onTurn: (leave: Leave) => void): (() => void) | undefined {
     const line = this.#lines.get(caller)
     if (line === undefined && hasRoom(this.taken, this.takenBy(caller))) return void onTurn(this.enter(caller))
+
     const request = { hasRoom, onTurn }
     if (line === undefined) this.#lines.set(caller, [request])
     else line.push(request)
@@ -102,6 +103,7 @@ export class FairQueue {
   wait(caller: Caller, hasRoom: HasRoom, budgetMs: number, signal?: AbortSignal): Promise<Leave | undefined> {
     if (signal?.aborted) return Promise.reject(signal.reason)
     if (budgetMs <= 0) return Promise.resolve(undefined)
+
     return new Promise((resolve, reject) => {
       let stopWatch: (() => void) | undefined
       const withdraw = this.join(caller, hasRoom, leave => {

@@ -73,6 +73,7 @@ export class GtidTracker {
   observe(node: Node, seen: GtidSnapshot): void {
     const { executed } = seen
     if (node.balanced) return
+
     if (node.executed !== undefined && executed.source !== node.executed.source) node.pointedAt = seen.sentAt
     node.executed = executed
     // A server that takes writes is compared, too: it may be a replica again later.
@@ -100,6 +101,7 @@ export class GtidTracker {
       this.#gaps.succeed(seen, this.#replicas.get(node)?.extra ?? new Map(), this.#nodes)
       for (const each of this.#nodes) this.#replicas.get(each)?.begin(term)
     } else if (previous.last !== seen) previous.enter(seen)
+
     for (const uuid of seen.executed.own) this.#written.set(uuid, numberIn(seen.executed.applied, uuid))
     // The primary defines which commit a GTID names. So forget any divergence from its time as a replica.
     this.#keep(node, new ReplicaGtids(seen))
@@ -203,6 +205,7 @@ export class GtidTracker {
     const { own, highest } = executed
     const isWriter = role === 'primary'
     if (!isWriter && term === undefined) return undefined
+
     const named = isWriter ? own : term!.last.executed.own
     // The snapshot may be older than this term. Then its GTIDs may name lost commits.
     const isUnproven = !isWriter && term!.before !== undefined && !this.#isTrusted(incarnation)
@@ -215,6 +218,7 @@ export class GtidTracker {
       const isItsOwn = isWriter || isUnproven || (!named.includes(uuid) && term!.lacks(executed, uuid))
       entries.push({ lineage: isItsOwn ? lineageIn(uuid, incarnation) : term!.lineageOf(uuid), offset })
     }
+
     return Position.of(entries)
   }
 

@@ -135,6 +135,7 @@ export class ReplicaGtids {
       this.#base = term.base()
     }
     if (pending === this.seen) return
+
     this.#pending = this.seen
     this.#decide(this.seen, term, isErrant)
   }

@@ -40,8 +40,10 @@ export class LogFollower<L extends Lease, N extends EngineNode<L>> {
   async follow(primary: Node, answer: LatestAnswer, latest: Latest): Promise<void> {
     const { clock, monitor, warn } = this.#context
     if (this.#failedAt !== undefined && clock.now() - this.#failedAt < RETRY_MS) return
+
     const marks = this.marksFor(latest)
     if (marks !== undefined && marks.readTo >= latest.offset && answer.ended === this.#ended) return
+
     const goesOn = marks !== undefined && !marks.isFull && latest.offset - marks.readTo <= MAX_BACKLOG
     try {
       await this.#read(primary, answer, latest, goesOn ? marks : undefined)

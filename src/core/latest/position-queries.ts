@@ -97,6 +97,7 @@ export class PositionQueries<L extends Lease, N extends EngineNode<L>> {
     this.upcoming = {}
     const { primary } = cluster
     if (primary?.usable !== true) return undefined
+
     try {
       const onAnswer = this.onSend?.()
       const answer = await this.#answerOf(primary)
@@ -137,9 +138,11 @@ export class PositionQueries<L extends Lease, N extends EngineNode<L>> {
     const position = cluster.positionOf(seen)
     if (lineage === undefined || position === undefined) return undefined
     if (primary !== cluster.primary || lineage !== cluster.lineage) return undefined
+
     const known = this.#known
     const isSameLog = known?.lineage === lineage && known.incarnation === incarnation
     if (isSameLog && ended !== undefined && ended === known.ended) return known
+
     for (const entry of position.entries) cluster.primaryAt(entry.lineage, entry.offset, seen.sentAt)
     const offset = position.offsetIn(lineage)!
     this.#context.router.waitingRoom.onWanted(lineage, offset, false)

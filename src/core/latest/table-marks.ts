@@ -48,8 +48,10 @@ export class TableMarks {
         }
       }
     }
+
     this.#readTo = to
     if (isSchemaChanged !== true) return
+
     this.#everything = to
     this.#marks.clear()
     // The changes of open transactions are noted under names that may mean other tables now.

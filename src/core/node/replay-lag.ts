@@ -15,6 +15,7 @@ export function learnLag(
 ): void {
   const { applied } = node
   if (applied === undefined || before.applied === undefined) return
+
   node.lagMs = log.lagMs({ at: before.at, applied: before.applied }, { at: sentAt, applied }, node.lagMs)
   const waitingSince = log.firstTimeAfter(applied)
   if (applied > before.applied) {
@@ -26,6 +27,7 @@ export function learnLag(
     }
     node.advancedAt = sentAt
   }
+
   if (waitingSince === undefined) node.replayRate = undefined
 }
 

@@ -131,6 +131,7 @@ export class HybridLogicalClock {
         `reserveMs is ${reserveMs} and maxDriftMs ${maxDriftMs}; reserveMs must be less, or others refuse the first stamps after a restart`,
       )
     }
+
     if (bound < 0n || bound >= MAX_STAMP) throw new ConfigurationError(`the stored bound ${bound} is not a valid stamp`)
     this.#clock = clock
     this.#persist = persist

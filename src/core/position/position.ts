@@ -121,6 +121,7 @@ export class Position {
     if (this.entries.length === 0) return other
     if (this.includes(other)) return this
     if (other.includes(this)) return other
+
     const [mine, theirs] = [this.entries, other.entries]
     const merged: PositionEntry[] = []
     let i = 0
@@ -132,6 +133,7 @@ export class Position {
       if (a.lineage <= b.lineage) i++
       if (b.lineage <= a.lineage) j++
     }
+
     return new Position([...merged, ...mine.slice(i), ...theirs.slice(j)])
   }
 

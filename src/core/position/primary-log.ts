@@ -44,6 +44,7 @@ export class PrimaryLog {
   record(at: number, offset: bigint): void {
     const last = this.#times.length - 1
     if (last >= 0 && at < this.#times[last]!) return
+
     if (this.#newest === undefined || offset > this.#newest) this.#newest = offset
     if (last >= 0) {
       if (offset <= this.#offsets[last]!) {
@@ -53,6 +54,7 @@ export class PrimaryLog {
       }
       if (at - this.#times[last]! < MIN_SPACING_MS) return
     }
+
     this.#times.push(at)
     this.#offsets.push(offset)
     if (this.#times.length > CAPACITY) this.#thin()

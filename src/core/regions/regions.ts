@@ -215,9 +215,11 @@ export class Regions {
     const { cluster, others } = this.#options
     // Most users never travel. For them, no position needs to be parsed.
     if (!session.causal.isUnsureOfRemote && !someTimeline(session.history, each => each !== cluster.lineage)) return undefined
+
     const remote = remoteIn(session.history, cluster.system)
     const isUnsure = this.isUnsure(session)
     if (remote.isZero && !isUnsure) return undefined
+
     const here = this.#arrivals.find(remote, cluster.lineage)
     // An earlier request of the session has asked already. A region still cannot be reached, so the answer would be the same.
     const wasQueried = session.causal.isUnsureOfRemote && session.causal.lacksAbroad && others.some(other => !other.isReachable)
@@ -318,6 +320,7 @@ export class Regions {
         return { written, located: other.isReachable ? await other.locate(written, isUnsure) : undefined }
       }),
     )
+
     let lost = this.#orphansIn(remote)
     let [moved, movedTo, upTo] = [Position.zero, Position.zero, Position.zero]
     for (const { written, located } of answers) {
@@ -328,6 +331,7 @@ export class Regions {
       lost = lost.join(located.lost)
       upTo = upTo.join(located.position)
     }
+
     const needed = remote.without(lost).without(moved).join(upTo)
     const isAll = others.length > 0 && answers.every(({ located }) => located !== undefined)
     return { needed, moved, movedTo, upTo, lost, isAll }

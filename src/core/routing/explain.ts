@@ -38,6 +38,7 @@ export function explainRead(router: Router, ladder: Ladder, fence: Fence): Expla
     answer = answerOf(step, rung.fenced)
     if (answer !== undefined) break
   }
+
   const lastResort = { ...router.situation(request), isLastResort: true }
   if (ladder.some(rung => usesPrimary(rung) && rung.step({ ...lastResort, hasTurn: rung.hasDefaultLimits })?.kind === 'node'))
     answer ??= 'It would wait for the primary, as a write does.'

@@ -205,15 +205,18 @@ function fenceOfOlder(history: History, needed: Position, cluster: Cluster): Fen
     ? isPresent(first.lineage, cluster)
     : translated.entries.every(({ lineage }) => cluster.isWritten(lineage))
   if (isKept) return history.uncertain ? primaryFence(translated) : { kind: 'at', ...splitPosition(translated) }
+
   // The token comes from a later history than this router knows. A node that has applied the position may
   // serve. The primary that this router knows is outdated and may not. Before it comes to this, the caller has
   // asked every node for its position again.
   if (settled && !history.uncertain && !cluster.primary?.usable && isLater(first.lineage, cluster.lineage)) {
     return { kind: 'at', ...first }
   }
+
   const lost = Position.of(translated.entries.filter(({ lineage }) => !cluster.isWritten(lineage)))
   // Only a primary can say what has become of numbered commits. Until one answers, nothing is known to be lost.
   if (cluster.numbering !== undefined && !cluster.writable) return primaryFence(translated)
+
   // An uncertain session gets this fence, too, and not `primary`. The loss must be reported first, because the
   // primary's answer then replaces the session's old position.
   return { kind: 'possibly-lost', position: lost, verdict: worstVerdict(lost, cluster) }

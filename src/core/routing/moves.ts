@@ -173,6 +173,7 @@ export class Moves {
       walk.needsPrimary = false
       walk.isFollowing = false
     }
+
     return undefined
   }
 }

@@ -50,6 +50,7 @@ function whyNotPrimary({ request, excluded, primaryCause, reroutes, isLastResort
   if (!ladder.some(rung => usesPrimary(rung) && !rung.pins))
     return 'no replica is ready, and the option "ladder" has no fallback to the primary'
   if (primary === undefined) return dispute === undefined ? 'no primary is known' : 'it is not clear which server is the primary'
+
   const subject = `the primary (${primary.id})`
   const failure = primaryCause instanceof Error ? ` (${primaryCause.message})` : ''
   if (excluded?.has(primary)) return `${subject} failed to run it${failure}`

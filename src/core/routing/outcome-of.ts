@@ -25,6 +25,7 @@ export function outcomeOf(walk: Walk, node: Node | undefined, rung: Rung, cluste
   const { maxLagMs = Number.POSITIVE_INFINITY } = rung
   const lacksPrimary = fence.acceptsQuorum && isQuorum(rung)
   const mayLackWrites = possiblyLost || lacksPrimary || fence.lacksAbroad || fence.floor === 'dropped'
+
   const outcome: Outcome = {
     node: node?.id ?? SESSION_CACHE,
     rung: reportedRungName(walk, node, rung, cluster),
@@ -86,14 +87,17 @@ function fallbackReason(walk: Walk, node: Node | undefined, rung: Rung, cluster:
   const { index, excluded, needsPrimary } = walk
   const { ladder, fence } = walk.request
   if (fence.lacksAbroad) return 'other-region'
+
   const isAnyWay = rung.isAnyWay === true && node === cluster.primary
   if (rung.fenced && rung.fallback !== true && !isAnyWay) return undefined
+
   let spared = isAnyWay
   for (let before = 0; before < index; before++) spared ||= ladder[before]!.fallback !== true
   if (!spared) return undefined
   if (needsPrimary) return 'needs-primary'
   if (fence.kind === 'primary' && fence.because !== 'behind') return fence.because ?? 'uncertain'
   if (fence.kind === 'possibly-lost') return 'possibly-lost'
+
   const isLeft = (node: Node) => node.usable && node.role !== 'primary' && excluded?.has(node) !== true
   return cluster.nodes.some(isLeft) ? 'behind' : 'no-replica'
 }

@@ -23,9 +23,11 @@ export function reasonWithoutReplicas(request: ReadRequest, router: Router, comm
   const replicas = cluster.nodes.filter(node => isReadable(node, undefined))
   if (replicas.length === 0) return 'no-replica'
   if (ladder.every(({ fallback }) => fallback)) return 'requested'
+
   const maxLagMs = guarantee === 'commit-wait' ? commitWaitMs : LATEST_WAIT_MS
   if (fence.isLatest && sampledLagMs > maxLagMs) return 'behind'
   if (fence.isLatest) return replicas.some(node => !isTooOld(node, maxLagMs, cluster)) ? 'replicas-off' : 'behind'
+
   // As for a real read. Otherwise a replica would seem to lack each write until its next regular poll.
   if (fence.kind === 'at' && !replicas.some(node => opens(fence, node))) waitingRoom.passedBy(fence)
   const situation = { ...router.situation(request), fallbacksInFlight: 0 }

@@ -21,6 +21,7 @@ export function wait(options: WaitOptions = {}): Rung {
   checkOptions('wait()', options, { budgetMs: number({ min: 0 }), region: PLACE })
   const budgetMs = Math.min(MAX_TIMER_MS, options.budgetMs ?? 50)
   if (options.region === 'own') return ownWait(budgetMs)
+
   return {
     name: 'wait',
     fenced: true,

@@ -97,15 +97,18 @@ export function appliedOn(where: string, options: AcknowledgeOptions = {}): Writ
       `appliedOn(where) must be the name of a server or region, 'any' or 'all', not ${describeValue(where)}`,
     )
   }
+
   checkOptions('appliedOn()', options, ACKNOWLEDGE_OPTIONS)
   const { timeoutMs, onTimeout } = withDefaults(ACKNOWLEDGE_DEFAULTS, options)
   const name = `appliedOn(${where})`
+
   const acknowledgedBy = (nodeCount: number) => {
     if (where === 'all') return nodeCount
     // The named node, or the region's only node, may be the primary itself, now or after a failover. So one
     // node is all that is certain.
     return where === 'any' ? Math.min(2, nodeCount) : 1
   }
+
   return {
     name,
     target: targetOf(where),
@@ -149,6 +152,7 @@ function checkNodesNamed(where: string, cluster: Pick<Cluster, 'nodes'>): void {
       `appliedOn("${where}") names neither a server (${cluster.nodes.map(node => node.id).join(', ')}) nor a region (${regions.join(', ') || 'none is configured'}), nor 'any' or 'all'`,
     )
   }
+
   const hidden = nodes.find(node => node.balanced)
   if (hidden !== undefined) {
     throw new ConfigurationError(

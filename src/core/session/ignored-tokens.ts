@@ -27,6 +27,7 @@ export class IgnoredTokens {
           'session.token(), or a list of them. Options are the second argument: db.session(undefined, options). This is logged once',
       )
     }
+
     // The middleware always passes `address`, even an undefined one. Its clients also bring the cookies of a site's
     // other databases, and that is no mistake.
     if (reason === 'unknown-key' && !isTokenless(guarantee) && !('address' in options)) {

@@ -132,9 +132,11 @@ export function memoryTokenStore(options: MemoryTokenStoreOptions = {}): TokenSt
     retainMs: number({ min: 0 }),
     now: CALLBACK,
   })
+
   const { maxUsers = 100_000, retainMs = DEFAULT_RETAIN_MS, now = systemClock.now } = options
   const users = new LRUCache<string, Kept>({ max: maxUsers })
   const keep = (user: string, position: Position) => users.set(user, { position, touchedAt: now() })
+
   const store: TokenStore = {
     async raise(user, position, settled = Position.zero) {
       const raised = (users.get(user)?.position.without(settled) ?? Position.zero).join(position)
@@ -158,5 +160,6 @@ export function memoryTokenStore(options: MemoryTokenStoreOptions = {}): TokenSt
       for (const user of stale) users.delete(user)
     },
   }
+
   return withoutMark(store)
 }

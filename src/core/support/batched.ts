@@ -24,6 +24,7 @@ export function batched<T, R>(work: (items: readonly T[]) => Promise<R>): (item:
   function begin(): Batch<T, R> {
     const items: T[] = []
     const before = last
+
     const start = async () => {
       await before
       await new Promise(resolve => setImmediate(resolve))
@@ -32,6 +33,7 @@ export function batched<T, R>(work: (items: readonly T[]) => Promise<R>): (item:
       if (next?.items === items) next = undefined
       return work(items)
     }
+
     const result = inBackground(start)
     last = result.catch(() => {})
     return { items, result }

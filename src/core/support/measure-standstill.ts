@@ -8,11 +8,13 @@ export function measureStandstill(clock: Clock, tickMs: number): () => number {
   let dueAt = clock.now() + tickMs
   let earlierMs = 0
   const standstillMs = () => earlierMs + Math.max(0, clock.now() - dueAt)
+
   const tick = () => {
     earlierMs = standstillMs()
     dueAt = clock.now() + tickMs
     timer = clock.setTimer(tick, tickMs)
   }
+
   let timer = clock.setTimer(tick, tickMs)
   return () => {
     timer.cancel()

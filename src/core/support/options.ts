@@ -104,5 +104,6 @@ function changes(one: string, other: string): number {
     before = row
     row = next
   }
+
   return row[other.length]!
 }

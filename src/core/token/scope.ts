@@ -67,6 +67,7 @@ export function boundMarks(
   let isBound = marks.size > 0 && marks.size <= max
   for (const mark of marks.values()) isBound &&= !writes.includes(mark)
   if (isBound) return { writes, marks }
+
   let all = writes
   let left = [...marks].filter(([, mark]) => !all.includes(mark))
   if (left.length > max) {
@@ -74,6 +75,7 @@ export function boundMarks(
     for (const [, mark] of left.splice(0, left.length - max)) all = all.join(mark)
     left = left.filter(([, mark]) => !all.includes(mark))
   }
+
   return left.length === 0 ? { writes: all } : { writes: all, marks: new Map(left) }
 }
 

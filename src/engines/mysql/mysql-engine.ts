@@ -70,6 +70,7 @@ function authorityOf(config: TidemarkConfig, driver: Driver, clock: Clock, timeo
   const { authority } = config
   if (authority === undefined) return undefined
   if (typeof authority === 'function') return functionAuthority(authority)
+
   // Without a host the driver would connect to the local server.
   const isAddress =
     typeof authority === 'string'
@@ -80,6 +81,7 @@ function authorityOf(config: TidemarkConfig, driver: Driver, clock: Clock, timeo
       "authority is not an address; expected 'mysql://…' or mysql2's options, for an address that always leads to the primary, or a function",
     )
   }
+
   const { id, options } = joiningSpec(typeof authority === 'string' ? authority : { config: authority }, config, driver)
   return {
     name: id,

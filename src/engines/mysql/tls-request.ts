@@ -33,8 +33,10 @@ export function withRequestedTls(given: PoolOptions, url: string | undefined, co
     // A profile's name stands for its certificates, which are verified.
     if (typeof options.ssl !== 'string') options.ssl = { ...(options.ssl || { rejectUnauthorized: false }), ...mode }
   }
+
   const ignored = options.ssl ? undefined : (requestIn(options) ?? requestInUrl(url ?? '') ?? requestInUrl(given.uri ?? ''))
   if (ignored === undefined) return options
+
   throw new ConfigurationError(
     `a server's configuration requests TLS with "${ignored}", which mysql2 would ignore. Give the option pool: { ssl: { … } }, or put ssl-mode=REQUIRED, VERIFY_CA or VERIFY_IDENTITY into the URL's query`,
   )

@@ -56,10 +56,12 @@ export function configOfRegion(
       `region must name the region of this process, one of ${expected}; it is ${JSON.stringify(region)}`,
     )
   }
+
   for (const option of ['primary', 'replicas', 'nodes', 'authority'] as const) {
     if (config[option] === undefined) continue
     throw new ConfigurationError(`${option} belongs to one region; give it in regions.${region}, not beside regions`)
   }
+
   checkOptions(`regions.${region}`, own, {
     primary: ANYTHING,
     replicas: NODES,
@@ -67,6 +69,7 @@ export function configOfRegion(
     authority: ANYTHING,
     monitor: ANYTHING,
   })
+
   const addressing = addressingOf(config, driver)
   const inRegion = (options: NodeOptions): NodeOptions => ({ ...options, region })
   const { primary, replicas, nodes } = own

@@ -164,7 +164,9 @@ export class ServerBackend implements Backend {
       reply(new ServerError('read-only', 'cannot write in a read-only transaction'))
       return
     }
+
     const { values, ifMissing = false } = statement
+
     const rows: Version[] = []
     const step = (index: number) => {
       const next = values[index]
@@ -190,6 +192,7 @@ export class ServerBackend implements Backend {
         step(index + 1)
       })
     }
+
     step(0)
   }
 

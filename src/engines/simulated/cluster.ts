@@ -49,6 +49,7 @@ export class SimulatedCluster extends ServerCluster {
       geometry: object('an object'),
       numbered: object('an object'),
     })
+
     super(simulation, options)
     const { servers, geometry } = withDefaults(SIMULATED_CLUSTER_DEFAULTS, options)
     this.#geometry = geometry
@@ -109,6 +110,7 @@ export class SimulatedCluster extends ServerCluster {
     const server = this.server(id)
     const source = this.server(from ?? '(there is no primary)')
     if (source === server) throw new RangeError(`${id} cannot be rebuilt from itself`)
+
     this.note('rebuild', id, source.id, String(ageMs))
     server.end('down', { lost: true })
     const before = this.simulation.now() - ageMs

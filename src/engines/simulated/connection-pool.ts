@@ -103,15 +103,18 @@ export class ConnectionPool {
       callback(new ConnectionLostError('the pool is closed'), undefined)
       return undefined
     }
+
     const withdraw = () => {
       waiting.timer.cancel()
       const at = this.#waiting.indexOf(waiting)
       if (at >= 0) this.#waiting.splice(at, 1)
     }
+
     const giveUp = () => {
       withdraw()
       callback(this.#timedOut(), undefined)
     }
+
     const waiting = { callback, timer: this.#options.clock.setTimer(giveUp, this.#options.connectTimeoutMs) }
     this.#waiting.push(waiting)
     this.#serve()

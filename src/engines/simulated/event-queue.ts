@@ -38,6 +38,7 @@ export class EventQueue {
     const first = heap[0]
     const last = heap.pop()
     if (last === undefined || heap.length === 0) return first
+
     // First moves the gap down to a leaf, and then the last event up from there. That event was a leaf itself, so it
     // seldom moves far. This takes half as many comparisons as the usual way, which compares it with both children on
     // the way down.
@@ -47,6 +48,7 @@ export class EventQueue {
       heap[gap] = heap[child]!
       gap = child
     }
+
     this.#rise(gap, last)
     return first
   }

@@ -58,6 +58,7 @@ export class NumberedServer extends Server {
       super.commit(transaction, done)
       return
     }
+
     const { own } = this
     const origin = own[versions[0]!.key.charCodeAt(versions[0]!.key.length - 1) % own.length]!
     const number = { origin, number: this.#logged.firstFree(origin) }
@@ -100,6 +101,7 @@ export class NumberedServer extends Server {
         this.#release()
       })
     }
+
     this.#release()
   }
 

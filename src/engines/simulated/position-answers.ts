@@ -33,6 +33,7 @@ export function observationOf(
   const { executed } = row
   const role = row.recovering ? 'replica' : 'primary'
   if (executed) return { sentAt, receivedAt, role, system, incarnation, epoch: undefined, applied: undefined, executed }
+
   return {
     sentAt,
     receivedAt,
@@ -62,6 +63,7 @@ export function capturedPosition(
   if (writes === undefined) return undefined
   if (own !== undefined) return Position.at(lineageIn(own.origin, incarnation), own.number)
   if (executed === undefined) return Position.at(writes, endOfLastRecord(end.insert, geometry))
+
   return cluster.positionOf({
     sentAt: 0,
     receivedAt: 0,

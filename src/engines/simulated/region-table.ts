@@ -92,6 +92,7 @@ async function onPrimary<T>(
 ): Promise<T> {
   const node = cluster.primary
   if (node === undefined) throw new NoPrimaryError(cluster)
+
   const target = executor.targetOf(node)
   const lease = await target.acquired()
   const stop = target.watch(lease, undefined)

@@ -37,6 +37,7 @@ export class RowLocks {
       done(true)
       return
     }
+
     const waiting: Waiting = {
       owner,
       granted: () => done(true),

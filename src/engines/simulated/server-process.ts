@@ -135,6 +135,7 @@ export abstract class ServerProcess implements Host {
         if (!isCancelled && life === this.#life && this.state === 'running') run()
       })
     })
+
     return {
       cancel() {
         isCancelled = true
@@ -174,6 +175,7 @@ export abstract class ServerProcess implements Host {
     const wasRunning = this.state === 'running'
     this.state = state
     if (!wasRunning) return
+
     this.onEnd()
     this.markTable.empty()
     this.#nextIncarnation()

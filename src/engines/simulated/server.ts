@@ -68,10 +68,12 @@ export class Server extends ServerProcess {
       done()
       return
     }
+
     const { end } = this.wal.insert(versions, this.context.simulation.now(), this.random, { origin })
     // As in PostgreSQL, this position moves before readers see the commit.
     if (origin !== undefined) this.origins.set(origin.system, origin.position)
     for (const version of versions) this.context.committed(version)
+
     const finish = () => {
       this.#shownCommits++
       for (const version of versions) {
@@ -81,6 +83,7 @@ export class Server extends ServerProcess {
       this.locks.release(transaction)
       done()
     }
+
     if (transaction.asyncCommit) {
       finish()
       this.#walWriter ??= this.later(this.draw(this.context.times.walWriterMs), () => {

@@ -105,16 +105,19 @@ export class SimulatedDatabase {
   #joinRegions(regions: Readonly<Record<string, SimulatedCluster>>): readonly SimulatedDatabase[] {
     const { nodes: _ownNodes, authority: _ownAuthority, ...config } = this.#config
     const { from, region } = config
+
     const others = Object.entries(regions).map(([name, cluster]) => {
       const db = new SimulatedDatabase(cluster, remoteRegionConfig(config, name), true)
       // The process itself stays where it is.
       cluster.place(from, region)
       return { name, db }
     })
+
     this.#database.joinRegions(
       regionTable(this.#database, () => this.session(undefined, { quiet: true })),
       others.map(({ name, db }) => otherRegion(name, db.core, (tokens, options) => db.session(tokens, options))),
     )
+
     return others.map(({ db }) => db)
   }
 

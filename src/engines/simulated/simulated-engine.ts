@@ -52,6 +52,7 @@ export function simulatedEngine(
     SIMULATED_ENGINE_DEFAULTS,
     options,
   )
+
   const open = (address: string) => cluster.connect(from, address)
   return {
     connect: (spec, picture) =>

@@ -101,6 +101,7 @@ export class Simulation {
     const { until, isDone, maxEvents = 50_000_000 } = options
     let left = maxEvents
     let failure: { readonly error: unknown } | undefined
+
     let over = false
     const step = () => {
       if (over) return
@@ -114,12 +115,14 @@ export class Simulation {
         failure = { error }
       }
     }
+
     // First lets promises from before the run go on.
     await new Promise(resolve => setImmediate(resolve))
     while (!over) {
       for (let i = 1; i < BATCH; i++) setImmediate(step)
       await new Promise<void>(resolve => setImmediate(() => resolve(step())))
     }
+
     if (failure !== undefined) throw failure.error
     if (until !== undefined && !isDone?.()) this.#now = Math.max(this.#now, until)
   }

@@ -100,6 +100,7 @@ async function sent<R>({ lease, target, signal }: Sending, send: () => UnderWay<
   } catch (problem) {
     error = problem
   }
+
   const position = await captured
   return {
     result,

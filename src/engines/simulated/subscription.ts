@@ -170,6 +170,7 @@ class Stream {
     const receiver = this.#receiver
     const { data, locks } = receiver
     const transaction = new Transaction(false, false, { system: this.#sender.system, position: end })
+
     const take = (index: number) => {
       const version = versions[index]
       if (version === undefined) return receiver.commit(transaction, () => done(true))
@@ -184,6 +185,7 @@ class Stream {
         take(index + 1)
       })
     }
+
     take(0)
   }
 }

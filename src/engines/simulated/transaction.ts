@@ -76,6 +76,7 @@ export async function runTransaction<T>(
   } finally {
     transaction.release(transaction.isOpen)
   }
+
   await committed.acknowledge?.(signal)
   return result
 }

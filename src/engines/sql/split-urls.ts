@@ -37,11 +37,13 @@ export function showsPassword(url: string): boolean {
 export function splitHosts(url: string): string[] {
   const [, head, authority = '', path, query] = PARTS.exec(url) ?? []
   if (head === undefined) return [url]
+
   const parameters = query?.split('&') ?? []
   const listOf = (name: string) => {
     const parameter = parameters.findLast(each => each.startsWith(`${name}=`))
     return parameter?.slice(name.length + 1).split(/,|%2C/i) ?? []
   }
+
   const [addresses, hosts, ports] = [authority.split(','), listOf('host'), listOf('port')]
   const count = hosts.length || addresses.length
   if (ports.length > 1 && ports.length !== count) {
@@ -50,6 +52,7 @@ export function splitHosts(url: string): string[] {
     )
   }
   if (count === 1) return [url]
+
   const others = parameters.filter(each => !/^(host|port)=/.test(each))
   return Array.from({ length: count }, (_, index) => {
     const own = (list: readonly string[]) => (list[index] ?? list[0])?.trim()

@@ -110,30 +110,37 @@ export class TokenCookies {
     if (typeof name !== 'string' || !/^[\w-]{1,32}$/.test(name)) {
       throw new ConfigurationError(`cookie.name must be 1 to 32 letters, digits, "_" or "-", not ${describeValue(name)}`)
     }
+
     for (const [option, value] of Object.entries({ domain, path })) {
       if (value !== undefined && (typeof value !== 'string' || !/^[\w./~%-]+$/.test(value))) {
         throw new ConfigurationError(`cookie.${option} has characters that a cookie cannot contain: ${describeValue(value)}`)
       }
     }
+
     if (!Number.isSafeInteger(maxAgeSeconds) || maxAgeSeconds <= 0) {
       throw new ConfigurationError(`cookie.maxAgeSeconds must be a whole number above 0, not ${describeValue(maxAgeSeconds)}`)
     }
+
     if (secure !== 'auto' && typeof secure !== 'boolean') {
       throw new ConfigurationError(`cookie.secure must be 'auto', true or false, not ${describeValue(secure)}`)
     }
+
     if (partitioned && secure === false) {
       throw new ConfigurationError('cookie.partitioned needs secure: browsers drop such cookies otherwise')
     }
+
     const mustBeSecure = partitioned || sameSite === 'none' || /^__(host|secure)-/i.test(name)
     if (mustBeSecure && secure === false) {
       const option = sameSite === 'none' ? 'cookie.sameSite "none"' : `cookie.name ${describeValue(name)}`
       throw new ConfigurationError(`${option} needs secure: browsers drop such cookies otherwise`)
     }
+
     if (/^__host-/i.test(name) && (domain !== undefined || path !== '/')) {
       throw new ConfigurationError(
         `cookie.name ${describeValue(name)} allows no cookie.domain and no cookie.path but "/": browsers drop such cookies. Begin the name with "__Secure-" instead`,
       )
     }
+
     this.#prefix = `${name}.`
     this.#cookie = new RegExp(String.raw`(?:^|;)\s*${name}\.([\w-]+)=([\w.-]{1,400})\s*(?=;|$)`, 'g')
     this.#secure = mustBeSecure || secure

@@ -60,6 +60,7 @@ export function showEndOfHandler(req: IncomingMessage, res: ServerResponse): voi
     held = undefined
     for (const call of calls) call()
   }
+
   const noticeEnd = () => {
     const end = res.end as (...args: unknown[]) => never
     res.end = (...args: unknown[]) => {
@@ -68,12 +69,14 @@ export function showEndOfHandler(req: IncomingMessage, res: ServerResponse): voi
       return end.apply(res, args)
     }
   }
+
   const begin = () => {
     if (isAction(req, res)) noteEnd(res)
     // Once more, because compression has replaced `end` meanwhile, and calls the earlier one too late.
     noticeEnd()
     setImmediate(release)
   }
+
   noticeEnd()
   for (const name of ['write', 'flushHeaders'] as const) {
     const original = res[name] as (...args: unknown[]) => never

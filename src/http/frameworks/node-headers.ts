@@ -86,9 +86,11 @@ function corrected(
 ): string {
   const final = recorded({ get, set() {}, append() {} }, apply)
   if (final.length === draft.length && final.every((line, i) => line === draft[i])) return head
+
   const drafted = draft.map(line => line.toLowerCase())
   let lines = head.split('\r\n').filter(line => line !== '' && !drafted.includes(line.toLowerCase()))
   const isOf = (name: string) => (line: string) => line.toLowerCase().startsWith(`${name.toLowerCase()}: `)
+
   const headers: HeaderWriter = {
     get: name => textOf(lines.filter(isOf(name)).map(line => line.slice(name.length + 2))) || null,
     set(name, value) {
@@ -96,6 +98,7 @@ function corrected(
     },
     append() {},
   }
+
   keepFromSharedCaches(headers)
   return [...lines, ...final, '', ''].join('\r\n')
 }

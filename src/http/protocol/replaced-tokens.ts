@@ -29,6 +29,7 @@ export function combinedToken(session: Session, received: readonly string[]): st
   // An uncertain session always issues a new token. A received token may look the same, but stand for another write of
   // unknown position. A concurrent response may find the position of only one of the two writes.
   if (wanted === undefined || wanted.history.uncertain) return issued
+
   // If one received token already says everything, it stays and none is issued. Otherwise each of several
   // concurrent requests would issue a new token, and the client would never get down to one.
   //
@@ -59,6 +60,7 @@ export function tokensReplacedBy(session: Session, issued: string, received: rea
   const isJoined = (text: string) => session.clientTokens.accepted.includes(text)
   // The usual case: the session has accepted all tokens, and none is bound to another user.
   if (!session.clientTokens.isOfSomebody && replaced.every(isJoined)) return replaced
+
   const own = readToken(issued)
   const ofOthers = new Map<string, TokenContent>()
   for (const text of replaced) {
@@ -72,6 +74,7 @@ export function tokensReplacedBy(session: Session, issued: string, received: rea
     const certain = { ...content, history: { ...content.history, uncertain: false } }
     if (!isJoined(text) || isIncluded(certain, own)) ofOthers.set(text, content)
   }
+
   const staying = newestUsers(ofOthers)
   return replaced.filter(text => !staying.has(text))
 }

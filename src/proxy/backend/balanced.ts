@@ -180,6 +180,7 @@ export class Balanced {
         this.#failure = describeError(error)
       }
     }
+
     for (const connection of spare) void connection.close()
   }
 }

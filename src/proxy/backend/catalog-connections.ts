@@ -68,6 +68,7 @@ export class CatalogConnections {
       return this.#shared.connection.run(client => work(text => lastRows(client, text)), timeoutMs, options.signal)
     })
     this.#lookUps = done.catch(() => {})
+
     return done
   }
 

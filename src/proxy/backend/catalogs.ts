@@ -53,10 +53,12 @@ export class DatabaseCatalog {
         },
       }
     }
+
     const own = () => {
       if (target.isInRefuge) throw new Error('the database is being dropped or copied')
       return target.own
     }
+
     return {
       resetConnections,
       queryMany: async (...rest) => own().queryMany(...rest),

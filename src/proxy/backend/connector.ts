@@ -130,6 +130,7 @@ export class Connector {
     let refusals = 0
     const isSilent = () => cluster.primary !== undefined && refusals === 0
     const waitsOn = () => isSilent() || retry.hasTimeLeft
+
     const search = async (signal: AbortSignal) => {
       do {
         await untilAborted(this.#database.wake(), signal)
@@ -150,6 +151,7 @@ export class Connector {
       } while (await retry.waitForPrimary('read', signal))
       throw new Error(reason)
     }
+
     return this.within(outer, search, waitsOn).catch(error => {
       if (error instanceof Refusal) throw error
       throw new Refusal({ code: '57P03', message: wireText(`the proxy cannot reach a primary (${reason})`) })

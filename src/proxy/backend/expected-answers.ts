@@ -45,12 +45,14 @@ export class ExpectedAnswers {
   add(step: WireStep): void {
     const { type } = step
     if (type === FRONT.copyData || type === FRONT.flush || type === FRONT.terminate) return
+
     if (step.isCopy) {
       // A client may send all its data before the server has asked for it.
       if (this.#mode === 'copy-in') this.#mode = 'run'
       else if (this.first !== undefined) this.#steps.push(step)
       return
     }
+
     if (this.#mode === (type === FRONT.sync ? 'copy-in' : 'skip-to-sync')) return
     if (type === FRONT.sync) this.#mode = 'run'
     this.#lacksSync = !step.isFinal

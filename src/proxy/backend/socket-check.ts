@@ -55,6 +55,7 @@ export class SocketCheck {
       else throw new Error(`${node.id} has led to a server that accepts writes`)
       connection.isPooled = Number(processId) !== connection.server.processId
     }
+
     if (connection.isPooled) {
       const cost = node.role === 'primary' ? POOLED_PRIMARY : 'it serves no read'
       this.#database.log.once(
@@ -62,6 +63,7 @@ export class SocketCheck {
         `${node.id} is a pooler, so ${cost}. List the server's own address, and put the pooler in front of the proxy`,
       )
     }
+
     connection.incarnation = incarnationOf(node)
     connection.writes = node.role === 'primary' && !node.balanced ? node.lineage : undefined
   }

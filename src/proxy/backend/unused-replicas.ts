@@ -20,10 +20,12 @@ export function watchUnusedReplicas(database: ProxyDatabase, holdMs: number = HY
       if (cause !== undefined) failure = `${node}: ${describeError(cause)}`
     },
   })
+
   let start = countsOf(database)
   let last = start
   let steps = 0
   let isLogged = false
+
   const look = () => {
     timer = clock.setTimer(look, holdMs / STEPS)
     const now = countsOf(database)
@@ -40,6 +42,7 @@ export function watchUnusedReplicas(database: ProxyDatabase, holdMs: number = HY
       database.warn(`replicas have served no read for ${holdMs / 1_000} s. ${causeOf(cluster, start, now, failure)}`)
     }
   }
+
   let timer = clock.setTimer(look, holdMs / STEPS)
   return () => {
     timer.cancel()

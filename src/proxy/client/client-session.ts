@@ -206,6 +206,7 @@ export class ClientSession implements Client, Receiver {
     const mustWait = this.#isEnded || this.#isCongested || this.servers.primary?.isClosed === true
     const request = mustWait ? undefined : (this.#waiting ?? this.#requests.next())
     if (request === undefined) return false
+
     if (request.at(-1)!.type === FRONT.terminate) {
       // The client gets the outstanding answers, and sees its connection close when the server's process has ended.
       this.#phase = 'leaving'
@@ -213,6 +214,7 @@ export class ClientSession implements Client, Receiver {
       else this.servers.primary.send(this.transaction.isAhead ? request.slice(-1) : request)
       return false
     }
+
     const { primary } = this.servers
     // An authority or the operator may take the role away before another server has it.
     if (primary !== undefined && !this.context.connector.isPrimary(primary) && this.#isIdle) this.#lose(undefined)
@@ -222,6 +224,7 @@ export class ClientSession implements Client, Receiver {
       this.#waiting = undefined
       this.resume(left)
     } else this.#waiting = left
+
     this.heartbeat.noteActivity()
     return left === undefined
   }
@@ -266,12 +269,14 @@ export class ClientSession implements Client, Receiver {
   async reconnect(cancelled: AbortSignal): Promise<void> {
     await this.#verdict
     if (this.#isEnded || cancelled.aborted) return
+
     this.#reconnecting = new AbortController()
     const restore = async (primary: ServerConnection) => {
       if (!(await this.state.restore(primary))) return false
       this.#reportParameters(primary)
       return this.statements.restore(primary, this.state.dialect)
     }
+
     try {
       const { signal } = this.#reconnecting
       const primary = await this.servers.openPrimary(cancelled)

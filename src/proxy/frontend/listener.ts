@@ -116,6 +116,7 @@ export class Listener {
     const drained = new Promise<void>(resolve => {
       this.#onDrained = resolve
     })
+
     const proving = [...this.#strangers].filter(login => this.#proving.has(login))
     for (const login of [...proving, ...this.#connecting]) login.abort(STOPPING)
     if (mayBeLeaving && this.#clients.size > 0) {
@@ -123,6 +124,7 @@ export class Listener {
       // In a busy process, the timer fires before the sockets are read.
       await setImmediate()
     }
+
     for (const served of this.#clients.values()) served.drain()
     let ends: Promise<unknown>[] = []
     const deadline = setTimeout(() => {
@@ -147,6 +149,7 @@ export class Listener {
       this.#strangers.delete(oldest!)
       oldest!.abort(TOO_MANY)
     }
+
     this.#strangers.add(login)
     try {
       const certificate = this.#parts.certificate()
@@ -181,6 +184,7 @@ export class Listener {
     const user = parameters.get('user')
     if (!user) throw new Refusal({ code: '28000', message: 'no PostgreSQL user name specified in startup packet' })
     if (!isEncrypted && !allowPlaintext && !isLoopback(talk.socket.remoteAddress ?? '')) throw NO_TLS
+
     const database = parameters.get('database') || user
     for (const name of ['user', 'database']) parameters.delete(name)
     this.#needRoom()
@@ -195,10 +199,12 @@ export class Listener {
       login.signal,
     )
     users.accept(user, credential)
+
     if (login.signal.aborted || talk.socket.destroyed) {
       served.destroy()
       throw login.signal.reason
     }
+
     // The process id is the server's, as in notifications. The secret is ours: a request may have to reach a replica.
     const key = randomBytes(4 + secretBytes)
     key.writeInt32BE(served.processId)

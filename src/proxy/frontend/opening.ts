@@ -35,6 +35,7 @@ export async function opening(talk: Conversation, certificate: Certificate | und
     talk.upgrade(socket => new TLSSocket(socket, { isServer: true, secureContext: context, ALPNProtocols: [ALPN] }))
   const isDirect = (await talk.peek()) === TLS_HANDSHAKE
   if (isDirect && certificate === undefined) throw new ProtocolError('the proxy has no TLS certificate')
+
   const direct = isDirect ? encrypt(certificate!) : undefined
   const requested = new Set<Opening['kind']>()
   for (;;) {

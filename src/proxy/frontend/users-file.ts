@@ -29,6 +29,7 @@ export function parseUsersFile(bytes: Buffer, fileName: string, warn: (message: 
     }
     users.set(user, secret)
   }
+
   return users
 }
 

@@ -141,12 +141,14 @@ async function authenticate(talk: Conversation, login: Login, destination: Desti
   if (destination.channelBinding === 'require' && !binds) throw cannot(user, 'the server offers no channel binding')
   if (kind === AUTH.ok) return
   if (credential.keys === undefined && credential.md5 === undefined) throw cannot(user, NO_PASSWORD)
+
   if (kind === AUTH.sasl) await prove(talk, login, binds ? scram.BINDING_HEADER : binding ? 'y,,' : 'n,,', binding)
   else if (kind === AUTH.md5 && credential.md5)
     talk.send(wire.message(FRONT.password, `md5${scram.md5(credential.md5 + data)}\0`))
   else if (kind === AUTH.cleartext && credential.password) talk.send(wire.message(FRONT.password, `${credential.password}\0`))
   else if (kind === AUTH.md5 || kind === AUTH.cleartext) throw cannot(user, 'the server needs the password itself')
   else throw cannot(user, `the proxy does not support its authentication method (number ${kind})`)
+
   await request(talk, AUTH.ok)
 }
 
@@ -158,8 +160,10 @@ async function prove(talk: Conversation, { user, credential }: Login, header: st
   const { data: challenge } = await request(talk, AUTH.saslContinue)
   const [, joined, salt, iterations] = /^r=([^,]+),s=([^,]+),i=([1-9]\d{0,8})$/.exec(challenge) ?? []
   if (!joined?.startsWith(own)) throw new ProtocolError('the server has sent a malformed SCRAM message')
+
   const keys = await credential.keys?.(salt!, Number(iterations))
   if (keys === undefined) throw cannot(user, "it needs the password, or a copy of the server's own SCRAM secret")
+
   const final = `c=${scram.channelAttribute(header, binding)},r=${joined}`
   const signed = `${first},${challenge},${final}`
   const proof = scram.xor(keys.clientKey, scram.hmac(scram.sha256(keys.clientKey), signed))

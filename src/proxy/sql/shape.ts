@@ -82,15 +82,18 @@ const CLIENT_ONLY = /^(SJIS|SHIFT_JIS_2004|BIG5|GBK|UHC|GB18030|JOHAB)$/
 export function shapeOf(text: string, parameters: ReadonlyMap<string, string>): Shape {
   if (text.length > MAX_SHORTENED) return tooLong(text, '(a text of more than 1 MB)')
   if (text.includes('\\') && parameters.get('standard_conforming_strings') !== 'on') return UNKNOWN
+
   let bare = withoutValues(text)
   if (bare !== undefined && bare.length > maxCharacters && skim(bare) === 'read') bare = withoutValues(text, true)
   if (bare === undefined) return UNKNOWN
   if (bare.length > maxCharacters) return tooLong(bare, bare)
+
   if (NOT_ASCII.test(text)) {
     const encoding = parameters.get('client_encoding') ?? ''
     if (CLIENT_ONLY.test(encoding) || (encoding !== 'UTF8' && NOT_ASCII.test(bare))) return UNKNOWN
     bare = Buffer.from(bare, 'latin1').toString()
   }
+
   let shape = shapes.get(bare)
   if (shape === undefined) {
     // A copy, since a part of a string keeps all of it in memory, with its values.
@@ -98,6 +101,7 @@ export function shapeOf(text: string, parameters: ReadonlyMap<string, string>): 
     // PDO numbers its statements. Their names would push all other texts out.
     if (shape.tag !== 'DEALLOCATE') shapes.set(shape.text!, shape)
   }
+
   return shape
 }
 
@@ -131,17 +135,20 @@ function read(text: string): Shape {
     if (raw === ';') parts.push([])
     else parts.at(-1)!.push({ word, raw, space })
   }
+
   const statements = parts.filter(each => each.length > 0)
   const sentences = statements.map(sentenceOf)
   for (const [at, each] of statements.entries()) readStatement(shape, each, sentences[at]!)
   // The tokens are cut out of the text, so no other statement may have strings. A pooler sends several SETs at once.
   if (shape.token === 'set' && !sentences.every(each => /^(re)?set /.test(each))) shape.misuses = TOKEN
   if (statements.length > 1) return shape
+
   const [sentence] = sentences
   const shown = /^show (\S+)$/.exec(sentence ?? '')?.[1]
   shape.shows = isOwnShow(shown) ? shown : undefined
   // With a hint, BEGIN keeps its whole transaction on the primary.
   if (/tidemark ?: ?primary/i.test(text) && shape.token === undefined) return shape
+
   // The sentence of a SET has lost its quotes, and a word in quotes is no keyword.
   if (statements[0]?.every(({ raw }) => raw[0] !== '"')) shape.modes = WITH_MODES.exec(sentence!)?.groups?.modes
   shape.tag = tagOf(sentence, shape)
@@ -184,6 +191,7 @@ function readStatement(shape: Shape, lexemes: readonly Lexeme[], sentence: strin
   shape.writes ||= WRITING.test(sentence)
   shape.controls ||= head === 'show' || head === 'set' || MOVABLE.test(sentence)
   if (readOwnSetting(shape, sentence) || MOVABLE.test(sentence)) return
+
   if (PINNING.test(sentence)) shape.pins = true
   else shape.statements.push(lexemes.map(({ raw, space }) => space + raw).join(''))
   shape.hasRows ||= head !== 'set' && head !== 'reset'

@@ -38,11 +38,13 @@ export function readOpening(bytes: Buffer): Opening {
   if (code === CANCEL) return { kind: 'cancel', key: bytes.subarray(8) }
   if (code === SSL) return { kind: 'ssl' }
   if (code === GSS) return { kind: 'gss' }
+
   const [major, minor] = [code >>> 16, code & 0xffff]
   if (major !== 3) {
     const message = `unsupported frontend protocol ${major}.${minor}: server supports 3.0 to 3.${NEWEST_MINOR}`
     throw new Refusal({ code: '0A000', message })
   }
+
   const parameters = new Map<string, string>()
   const extensions: string[] = []
   for (let name = fields.string(); name !== ''; name = fields.string()) {
@@ -51,6 +53,7 @@ export function readOpening(bytes: Buffer): Opening {
     else parameters.set(name, value)
   }
   if (fields.left > 0) throw new ProtocolError('invalid startup packet layout: expected terminator as last byte')
+
   const agreed = int32(VERSION_3 + Math.min(minor, NEWEST_MINOR))
   const negotiation =
     minor > NEWEST_MINOR || extensions.length > 0

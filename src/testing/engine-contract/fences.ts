@@ -25,8 +25,10 @@ export const fences: readonly ContractCase[] = [
         assert.equal(await client.read(author, key), 'new')
         assert.deepEqual([author.lastOutcome?.node, author.lastOutcome?.guarantee], [cluster.primary, 'read-your-writes'])
       }
+
       // Control: an unfenced read goes to the replica, and misses the write.
       assert.equal(await client.read('eventual', key), undefined)
+
       await cluster.resume(name)
       const served = async () => {
         assert.equal(await client.read(author, key), 'new')
@@ -62,6 +64,7 @@ export const fences: readonly ContractCase[] = [
       await cluster.caughtUp(ahead)
       const atOnce = (scope: 'eventual' | typeof author, count: number) =>
         Promise.all(Array.from({ length: count }, () => client.read(scope, key)))
+
       const outcomes: Outcome[] = await collected('tidemark:read', async () => {
         // Concurrent reads use connections to both servers. Different numbers of reads mix these connections in different ways.
         for (const count of [1, 2, 3, 8, 13, 20, 1, 1]) {
@@ -72,6 +75,7 @@ export const fences: readonly ContractCase[] = [
         outcomes.some(({ node }) => node === address.id),
         'the one that has caught up serves',
       )
+
       // Control: unfenced reads also reach the other server, and miss the write there.
       assert.ok((await atOnce('eventual', 20)).includes(undefined), 'the address leads to both')
     },
@@ -92,6 +96,7 @@ export const fences: readonly ContractCase[] = [
         assert.equal(await client.read(stranger, key), 'new')
         assert.equal(stranger.lastOutcome?.rung, 'quorum(2)')
       }
+
       // Control: one of the nodes lacks the write.
       assert.equal(await cluster.show(behind, key), undefined)
     },
@@ -101,10 +106,12 @@ export const fences: readonly ContractCase[] = [
     async run(stage) {
       const { cluster } = stage
       const [behind, ahead] = cluster.replicas
+
       const on = async (name: string) => {
         const specs = [cluster.primary, name].map(each => cluster.spec(each))
         return stage.open({ specs, guarantee: 'monotonic-reads', ladder: [replica(), primary()] })
       }
+
       const [first, second] = [await on(ahead), await on(behind)]
       await pause(stage, behind)
       const key = stage.newKey()

@@ -84,6 +84,7 @@ export const positions: readonly ContractCase[] = [
         const applied = new Map(seen.map(each => [each.incarnation, appliedOf(each)]))
         assert.equal(new Set(applied.values()).size, 2, 'the address leads to two servers, at two positions')
       }
+
       for (const lease of leases) stage.release(lease)
     },
   },
@@ -119,6 +120,7 @@ export const positions: readonly ContractCase[] = [
         assert.equal(await client.read(reader, key), 'new')
         assert.equal(reader.lastOutcome?.node, stage.cluster.primary)
       }
+
       // Control: the replica serves unfenced reads.
       assert.equal(await client.read('eventual', key), 'new')
     },
@@ -145,6 +147,7 @@ async function idle(stage: Stage, prepare: () => Promise<void>): Promise<void> {
     await stage.until(isDecided, `replicas come to ${appliedOf(at)}, with nothing written meanwhile`)
     if (await isIdle()) return
   }
+
   assert.fail('replicas come to where the primary says that it is only when it goes on')
 }
 

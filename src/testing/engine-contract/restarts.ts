@@ -51,10 +51,12 @@ export const restarts: readonly ContractCase[] = [
       const author = session()
       const key = stage.newKey()
       const { monitor } = database.executor.context
+
       const known = async () => {
         await client.read(author, key)
         return author.lastOutcome?.node === name
       }
+
       const rebuilt = async () => {
         await cluster.rebuild!(name, async () => {
           // A poll may have found the replica down. The sleeping monitor would not ask it again.
@@ -68,6 +70,7 @@ export const restarts: readonly ContractCase[] = [
         // repeated.
         return database.cluster.node(name).usable
       }
+
       await stage.until(rebuilt, 'the replica is rebuilt, and the router does not know')
       const reads = await Promise.all(Array.from({ length: 20 }, () => client.read(author, key)))
       assert.deepEqual(new Set(reads), new Set(['new']))
@@ -99,6 +102,7 @@ export const restarts: readonly ContractCase[] = [
         assert.equal(author.history.writes.entries[0]?.lineage, database.cluster.lineage)
         assert.equal(await client.read(author, key), `new ${i}`)
       }
+
       assert.equal(await cluster.show(name, key), 'new 4')
       assert.equal(await cluster.show(cluster.primary, key), undefined)
     },
@@ -135,9 +139,11 @@ export const restarts: readonly ContractCase[] = [
         await cluster.caughtUp(each)
         await cluster.isolate!(each)
       }
+
       const key = stage.newKey()
       const author = session()
       await client.write(author, key, 'cut off')
+
       await promote(stage, opened)
       const reports = await collected('tidemark:possibly-lost', async () => {
         assert.equal(await client.read(author, key), undefined)
@@ -148,6 +154,7 @@ export const restarts: readonly ContractCase[] = [
         reports.map(({ verdict }) => verdict),
         ['possibly-lost'],
       )
+
       await client.write(author, key, 'again')
       assert.equal(await client.read(author, key), 'again')
       assert.equal(author.lastOutcome?.possiblyLost, false)

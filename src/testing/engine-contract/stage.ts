@@ -59,6 +59,7 @@ export class Stage {
       logger: { warn: () => {} },
       clock: this.clock,
     })
+
     this.#closing.push(() => database.close())
     await this.settled(database.start(), 'the start of a database')
     const client = this.cluster.client(database.executor)

@@ -33,6 +33,7 @@ export function testEngine<L extends Lease, S extends NodeSpec, N extends Engine
       `the capability "${name}" must be true, or a text that says why it is missing, not ${capability}`,
     )
   }
+
   describe(`the engine contract: ${engine.name}`, () => {
     let shared: Promise<ContractCluster<L, S, N>> | undefined
     after(async () => {

@@ -80,6 +80,7 @@ function checkRules(history: History, findings: Findings): Findings {
     isolation.check(operation, findings)
     checkLostWrites(operation, history, findings)
   }
+
   checkLatest(history, findings)
   checkDeclarations(history, findings)
   checkBounds(history, findings)

@@ -42,5 +42,6 @@ function describeOperation(operation: OperationRecord): string {
     ...(operation.reportsLoss === true ? ['loss reported'] : []),
     ...(operation.deadlineMs === undefined ? [] : [`deadline ${operation.deadlineMs} ms`]),
   ]
+
   return `${time(start)}–${end === undefined ? '?' : time(end)} ms  session ${quote(session)}  operation ${id}: ${facts.join('; ')}`
 }

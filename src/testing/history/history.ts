@@ -84,6 +84,7 @@ export class History {
     if (status === 'ok' && end === undefined)
       throw new Error(`operation ${id} is "ok" and has no "end"; expected when it was answered`)
     if (end !== undefined && !(end >= start)) throw new Error(`operation ${id} ends at ${end}, before its start at ${start}`)
+
     this.#ids.add(id)
     this.#noteTime(record, end ?? start)
     this.counts.add(record)
@@ -92,9 +93,11 @@ export class History {
     if (record.writes?.length) {
       operation.writes = record.writes.map(write => this.#key(write[0]).addWrite(write, operation))
     }
+
     if (record.reads?.length) {
       operation.reads = record.reads.map(read => this.#key(read[0]).addRead(read, operation))
     }
+
     this.operations.push(operation)
     session.add(operation)
   }

@@ -59,9 +59,11 @@ function checkValue(history: History, read: Operation, version: Version, finding
     }
     return
   }
+
   findings.holds('no-value-from-nowhere')
   findings.holds('no-value-of-another-key')
   if (writer === undefined) return
+
   const { record } = writer
   if (record.status !== 'failed') findings.holds('failed-writes-invisible')
   else violated('failed-writes-invisible', read, version, `which operation ${record.id} failed to write`, [record], findings)
@@ -106,6 +108,7 @@ function firstSeen({ operations }: History): Sights {
     for (const version of reads) seenAt.get(session)!.set(version, Number.POSITIVE_INFINITY)
   }
   if (seenAt.size === 0) return seenAt
+
   for (const { acknowledged, fromOwnCache, session, start, reads } of operations) {
     const sights = acknowledged && !fromOwnCache ? seenAt.get(session) : undefined
     if (sights === undefined) continue
@@ -114,5 +117,6 @@ function firstSeen({ operations }: History): Sights {
       if (earliest !== undefined && start < earliest) sights.set(version, start)
     }
   }
+
   return seenAt
 }

@@ -101,6 +101,7 @@ export class KeyVersions {
     for (const { first, value } of this.versions()) {
       if (first < 0) throw new Error(`the version ${quote(value)} of ${quote(this.key)} descends from itself by its "prev"`)
     }
+
     // From the leaves to the roots.
     for (let index = order.length - 1; index >= 0; index--) {
       const { parent, last, firstSign } = order[index]!
@@ -108,6 +109,7 @@ export class KeyVersions {
       parent.last = Math.max(parent.last, last)
       parent.firstSign = Math.min(parent.firstSign, firstSign)
     }
+
     // From the roots to the leaves.
     markOutgrown(this.root, Number.POSITIVE_INFINITY)
     for (const version of order) {
@@ -176,9 +178,11 @@ function markOutgrown(first: Version | undefined, elsewhere: number): number {
       earliest = version
     } else second = Math.min(second, version.firstSign)
   }
+
   const all = Math.min(elsewhere, earliest?.firstSign ?? Number.POSITIVE_INFINITY)
   for (let version = first; version !== undefined; version = version.nextSibling) {
     version.outgrown = version === earliest ? second : all
   }
+
   return all
 }

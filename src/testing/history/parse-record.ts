@@ -74,6 +74,7 @@ export function parseRecord(json: unknown): HistoryRecord {
   const fields = json as Readonly<Record<string, unknown>>
   const shape = RECORDS.get(fields.type)
   if (shape === undefined) throw wrong('type', fields.type, oneOf(...([...RECORDS.keys()] as string[])))
+
   for (const [name, field] of Object.entries(shape.required))
     if (!field.fits(fields[name])) throw wrong(name, fields[name], field)
   for (const [name, value] of Object.entries(fields)) {
@@ -87,6 +88,7 @@ export function parseRecord(json: unknown): HistoryRecord {
     }
     if (!field.fits(value)) throw wrong(name, value, field)
   }
+
   return json as HistoryRecord
 }
 

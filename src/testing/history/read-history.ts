@@ -70,5 +70,6 @@ async function* linesOf(source: string | Readable, name: string): AsyncGenerator
   } catch (cause) {
     throw new HistoryError(name, undefined, `cannot be read (${(cause as Error).message})`, { cause })
   }
+
   if (rest !== '') yield rest
 }

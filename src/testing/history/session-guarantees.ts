@@ -21,6 +21,7 @@ export function checkSessionGuarantees(operation: Operation, history: History, f
       if (operation.isMonotonic) checkAgainst('monotonic-reads', log.seenMonotonic, shown, operation, excuseOfReads, findings)
     }
   }
+
   for (const version of operation.writes) {
     const log = history.logOf(operation, version.of)
     checkAgainst('monotonic-writes', log?.written, version, operation, excuseOfWrites, findings)

@@ -76,6 +76,7 @@ export class SessionLog {
       log.seen = this.#saw(log.seen, version, operation)
       if (operation.isMonotonic) log.seenMonotonic = this.#saw(log.seenMonotonic, version, operation)
     }
+
     for (const version of writes) {
       const log = this.#keyLog(version.of)
       if (log.written === undefined) log.written = new Timeline(version, operation)

@@ -40,6 +40,7 @@ function checkShown(about: Shown, history: History, findings: Findings): void {
   const { shown, versions } = about
   const written = versions.some(version => version !== shown && version.newestStart !== Number.NEGATIVE_INFINITY)
   if (!written) return
+
   const effects = mayShowMore(about)
   checkEffects('monotonic-writes', about, effects, findings, writer =>
     history.logOf(writer, shown.of)?.written?.missing(shown, writer, excuseOfWrites),
@@ -47,6 +48,7 @@ function checkShown(about: Shown, history: History, findings: Findings): void {
   checkEffects('writes-follow-reads', about, effects, findings, writer =>
     history.logOf(writer, shown.of)?.seen?.missing(shown, writer, excuseOfWrites),
   )
+
   if (versions.some(version => version !== shown && version.together)) {
     checkEffects('atomic-visibility', about, effects, findings, writer => missingOfTogether(shown, writer))
   }
@@ -84,6 +86,7 @@ function mayShowMore({ read, shown, versions }: Shown): Effects {
       checked.push(effect)
     }
   }
+
   return { checked, more: false }
 }
 

@@ -64,12 +64,14 @@ export class Timeline {
       if (includes(version, earlier.version) !== true) break
       uncovered = earlier.uncovered
     }
+
     let unexcused = last
     for (let steps = 0; version.fate !== 'kept' && unexcused >= 0 && steps < MAX_STEPS; steps++) {
       const earlier = this.#entries[unexcused]!
       if (!excusesToo(version, operation, earlier)) break
       unexcused = earlier.unexcused
     }
+
     this.#entries.push({ version, operation, uncovered, unexcused })
   }
 
@@ -80,6 +82,7 @@ export class Timeline {
   missing(shown: Version, operation: Operation, excuse: Excuse): Missing {
     let index = this.#countBefore(operation.start) - 1
     if (index < 0 || !precedes(this.#entries[0]!.operation, operation)) return 'vacuous'
+
     let undecided = false
     for (let steps = 0; index >= 0; steps++) {
       if (steps === MAX_STEPS) return 'undecided'
@@ -96,6 +99,7 @@ export class Timeline {
         index = excused === 'no' ? index - 1 : entry.unexcused
       }
     }
+
     return undecided ? 'undecided' : 'nothing'
   }
 

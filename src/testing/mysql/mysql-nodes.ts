@@ -120,6 +120,7 @@ export class MysqlNodes extends ClusterNodes<MysqlServer> {
     const [logged] = await this.connected(this.runningServer(this.primary), timeoutMs, connection =>
       connection.query<{ position: string }>(`SELECT ${this.#flavor.logged} AS position`),
     )
+
     for (const name of replicas) {
       const { upstream } = this.replication(name)
       // MariaDB compares only sequence numbers. So a replica that still follows a former primary could seem to have caught up.
@@ -150,6 +151,7 @@ export class MysqlNodes extends ClusterNodes<MysqlServer> {
       await this.#stop(replica, connection, '', timeoutMs)
       for (const sql of ['RESET REPLICA ALL', 'SET GLOBAL read_only = OFF']) await connection.query(sql)
     })
+
     replica.readOnly = false
     await replica.forgetSource()
   }
@@ -206,6 +208,7 @@ export class MysqlNodes extends ClusterNodes<MysqlServer> {
       status = await statusOf(connection)
       return row!.done === 1 && also(status)
     }
+
     const problem = () => status.Last_SQL_Error || status.Last_IO_Error
     const describe = () => `"${node}" had applied "${position}"${problem() ? ` (it reports: ${problem()})` : ''}`
     await until(isDone, { timeoutMs, describe })

@@ -24,6 +24,7 @@ export async function locateProgram(flavor: MysqlFlavor, user: ServerUser | unde
     if (problem === undefined) return path
     passedOver.push(` ${path} cannot be used${user ? ` by user ${user.uid}` : ''}: ${problem}.`)
   }
+
   throw new ConfigurationError(
     `A ${title} test cluster needs the program ${program}, and there is none ${chosen ? `in ${chosen}` : 'on the search path'}.` +
       `${passedOver.join('')} Install the ${title} server, or set ${variable} to the folder of ${program}.`,

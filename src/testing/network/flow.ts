@@ -101,6 +101,7 @@ export class Flow {
       this.#to.end()
       return
     }
+
     const { bytesPerSecond } = this.#conditions()
     const slice = piece.bytes.subarray(0, Math.max(1, bytesPerSecond * SLICE_SECONDS))
     piece.bytes = piece.bytes.subarray(slice.length)

@@ -32,6 +32,7 @@ export class LinkConnection {
         if (this.#sockets.every(each => each.destroyed)) onGone()
       })
     }
+
     if (server) {
       const requests = new Flow(client, server, () => conditions().requests)
       this.#flows = [requests, new Flow(server, client, () => conditions().answers)]

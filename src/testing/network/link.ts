@@ -99,10 +99,12 @@ export class Link {
     const port = await this.#findPort()
     this.#waiting.delete(client)
     if (client.destroyed) return
+
     if (this.#state === 'cut' || port === undefined) {
       client.resetAndDestroy()
       return
     }
+
     const server = this.#state === 'whole' ? connect({ port, host: HOST, allowHalfOpen: true }) : undefined
     const beginsDelay = this.#beginsDelay
     let delayed = !beginsDelay

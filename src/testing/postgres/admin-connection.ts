@@ -68,6 +68,7 @@ class Connection {
 
   async #connect() {
     const { default: pg } = await importDriver('pg', () => import('pg'))
+
     const socket = new Socket()
     const client = new pg.Client({
       connectionString: this.#url,

@@ -40,12 +40,15 @@ export async function programsOf(
 ): Promise<string> {
   const folder = join(installed.native, 'bin')
   if ((await whyNotStarting(folder, user)) === undefined) return folder
+
   // The package's install script creates links to libraries. npm 11 does not run it, so create them here.
   await makeLibraryLinks(installed.native).catch(() => undefined)
   if ((await whyNotStarting(folder, user)) === undefined) return folder
+
   const copy = await copyInCache(installed, scratch)
   const problem = await whyNotStarting(join(copy, 'bin'), user)
   if (problem === undefined) return join(copy, 'bin')
+
   throw new ConfigurationError(
     `The PostgreSQL programs of ${PEER} ${installed.version} do not start${user ? ` as user ${user.uid}` : ''}, neither from ` +
       `${installed.native} nor from the copy in ${copy}, which can be removed: ${problem}. ${otherWays}`,
@@ -59,6 +62,7 @@ async function findPlatformPackage(otherWays: string): Promise<PlatformPackage> 
       `${PEER} does not exist for ${platform}, only for ${PLATFORMS.join(', ')}. On Windows, use WSL. ${otherWays}`,
     )
   }
+
   // Search from this file, and from the working directory: with `npm link`, only the latter finds the project's packages.
   const bases = [import.meta.url, join(process.cwd(), 'package.json')]
   const peers = bases.map(base => resolveFrom(base, PEER)).filter(path => path !== undefined)
@@ -75,6 +79,7 @@ async function findPlatformPackage(otherWays: string): Promise<PlatformPackage> 
     }
     return { native: join(root, 'native'), version }
   }
+
   throw new MissingPeerError(peers.length > 0 ? platformPackage : PEER, 'startCluster() of tidemark/testing', { otherWays })
 }
 
@@ -123,6 +128,7 @@ async function copyInCache(installed: PlatformPackage, scratch: string): Promise
       throw new ConfigurationError(`${cache} does not belong to user ${owner}, or others can write to it. Remove it.`)
     }
   }
+
   return cache
 }
 

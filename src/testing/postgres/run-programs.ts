@@ -16,6 +16,7 @@ export const OLDEST_VERSION = 17
 export async function whyUnusable(folder: string, user: ServerUser | undefined): Promise<string | undefined> {
   const problem = await whyNotStarting(folder, user)
   if (problem !== undefined) return problem
+
   try {
     const version = (await run(folder, 'postgres', ['--version'], user)).stdout.trim()
     const major = Number(/\) (\d+)/.exec(version)?.[1])

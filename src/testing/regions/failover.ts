@@ -68,10 +68,12 @@ function waitFor(nodes: PostgresNodes, replicas: readonly string[]): void {
 async function slotsCopied(nodes: PostgresNodes, primary: AdminConnection, replica: string, timeoutMs: number): Promise<void> {
   const server = nodes.server(replica)
   if (!server.running || server.frozen || !nodes.replication(replica).receiving) return
+
   const names = async (connection: AdminConnection, condition: string) => {
     const sql = `select slot_name as name from pg_replication_slots where ${condition} and not temporary order by 1`
     return (await connection.query<{ name: string }>(sql)).map(row => row.name).join(', ')
   }
+
   const expected = await names(primary, 'failover')
   await nodes.connected(server, timeoutMs, async connection => {
     const areCopied = async () => {

@@ -28,10 +28,12 @@ interface SubscribeOptions {
 export async function subscribeAll(network: RegionNetwork, options: SubscribeOptions): Promise<void> {
   const regions = [...network.clusters.keys()]
   const othersOf = (region: string) => regions.filter(other => other !== region)
+
   const run = async (region: string, sql: string) => {
     const cluster = network.cluster(region)
     await cluster.query(cluster.primary, sql)
   }
+
   const prepare = async (region: string) => {
     await run(region, MARKS)
     await run(region, options.schemaOf(region))
@@ -40,12 +42,14 @@ export async function subscribeAll(network: RegionNetwork, options: SubscribeOpt
       await run(region, `select pg_create_logical_replication_slot('${slotFor(other)}', 'pgoutput', failover => true)`)
     }
   }
+
   const ready = options.protect ? replicasHaveLog : async () => undefined
   const subscribe = async (region: string) => {
     for (const other of othersOf(region)) {
       await run(region, subscription(region, other, await network.subscriptionUrl(region, other, ready), options))
     }
   }
+
   await Promise.all(regions.map(prepare))
   await Promise.all(regions.map(subscribe))
 }
@@ -85,6 +89,7 @@ export async function exchangeMarks(clusters: ReadonlyMap<string, Cluster>, time
       return id
     }),
   )
+
   const count = 'select count(*)::int as found from tidemark_testing.marks where id = any($1)'
   await Promise.all(
     [...clusters].map(async ([region, cluster]) => {

@@ -36,6 +36,7 @@ export async function mysqlReplicaControl(
     const pool = await connect()
     return pool.query<Row>(sql).finally(() => pool.close())
   }
+
   try {
     const [role] = await query('SELECT @@global.read_only AS replica')
     if (!role!.replica) return undefined

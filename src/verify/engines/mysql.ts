@@ -44,6 +44,7 @@ export function mysql(flavor: 'mysql' | 'mariadb'): ToolEngine {
         connections.add(connection)
         for (const event of ['end', 'error']) connection.once(event, () => connections.delete(connection))
       })
+
       const cut = async ({ name, url }: (typeof nodes)[number]) => {
         // Each server numbers its connections by itself. The same number on another server is somebody else's connection.
         const { host, port, socketPath } = specOf(url).options
@@ -54,6 +55,7 @@ export function mysql(flavor: 'mysql' | 'mariadb'): ToolEngine {
         const idle = ids.length === 0 ? [] : await query<{ id: number }>(name, sql, [ids])
         await Promise.allSettled(idle.map(({ id }) => query(name, 'KILL ?', [Number(id)])))
       }
+
       return () => Promise.allSettled(nodes.map(cut))
     },
     replicaControl: node => mysqlReplicaControl(node, () => plainPool(node.url, { max: 1, timeoutMs: 15_000 })),

@@ -38,6 +38,7 @@ const STATE = `select current_user::text as user, pg_is_in_recovery() as recover
 export async function postgresReplicaControl({ name, url }: VerifiedNode): Promise<ReplicaControl | undefined> {
   const row = await connected(url, async client => (await client.query<StateRow>(STATE.replace('SET', MAY_SET))).rows[0]!)
   if (!row.recovering) return undefined
+
   checkRights(row, name)
   // The value before the run, if ALTER SYSTEM had set it.
   const before = row.auto ? `'${row.setting}${row.unit}'` : undefined

@@ -33,10 +33,12 @@ export function strategyPaths({ routers, scratch, target }: PathContext): Path[]
     const { cached, ...rest } = options
     return { name, ...rest, client: () => sessionClient(db.session(undefined, { ladder }), scratch, cached) }
   }
+
   const patientPath = (name: string, ladder: Ladder): Path => ({
     name,
     client: () => patient(sessionClient(shared.session(undefined, { ladder }), scratch)),
   })
+
   const replicas = target.nodes.filter(({ name }) => !routers.isPrimary(name))
   return [
     // `wait()` gives up at once if it expects the replica to be late. Without retries, that replica might never be tested.

@@ -33,6 +33,7 @@ export function roamingPaths(applications: Applications): Path[] {
     ...rest,
     client: index => new Traveller(applications, index, tripOf(index)),
   })
+
   return [
     path('single statements', () => ({})),
     path('db.pool', () => ({ way: byPool })),
@@ -112,5 +113,6 @@ export function nearestReplicaPath(applications: Applications, raw: RawNodes): P
       },
     }
   }
+
   return { name: 'control nearest replica', client }
 }

@@ -55,6 +55,7 @@ export async function runRegions(applications: Applications, options: RegionsRun
   const recorders = { fenced: new Recorder(), control: new Recorder() }
   const reportProgress = () => onProgress({ elapsedMs: performance.now() - startedAt, durationMs, reads: recorders.fenced.reads })
   const progress = setInterval(reportProgress, PROGRESS_MS)
+
   const run = async () => {
     const users = await runUsers({
       ...options,
@@ -69,6 +70,7 @@ export async function runRegions(applications: Applications, options: RegionsRun
     const report = await reportOf({ ...recorders, ...ending, skipped: [], seconds, lag: 'injected' })
     return { ...report, regions: regionsReport(applications.regions, report, ending) }
   }
+
   return withCleanUp(
     run,
     async () => {

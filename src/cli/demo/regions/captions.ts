@@ -16,6 +16,7 @@ export async function changeCaption(
 ): Promise<void> {
   const caption = await captionOf(req, res)
   if (caption === undefined) return
+
   const { lastPost } = visitorOf(req)
   if (lastPost !== undefined) {
     const sql = `update ${context.table} set caption = $1 where id = $2 returning id`
@@ -25,5 +26,6 @@ export async function changeCaption(
     context.scoreboard.wrote(context.policy, performance.now() - startedAt)
     if (changed.length > 0) rememberPost(res, { ...lastPost, caption })
   }
+
   redirect(res, context.profile ?? 'me')
 }

@@ -28,6 +28,7 @@ async function travelUnder(url: string, { rounds, signal, onProgress }: OnceOpti
   const deadline = performance.now() + LIMIT_MS
   let hasEnded = false
   const persist = (request: () => Promise<string>) => persistently(request, deadline, signal)
+
   const author = async (index: number) => {
     const browser = new Browser(url, signal)
     for (let round = 0; round < rounds && performance.now() < deadline; round++) {
@@ -40,6 +41,7 @@ async function travelUnder(url: string, { rounds, signal, onProgress }: OnceOpti
       if (index === 0) onProgress(`round ${round + 1} of ${rounds} …`)
     }
   }
+
   const follower = async (region: string) => {
     const browser = new Browser(url, signal)
     while (!hasEnded) {
@@ -47,6 +49,7 @@ async function travelUnder(url: string, { rounds, signal, onProgress }: OnceOpti
       await sleep(FOLLOWER_PAUSE_MS)
     }
   }
+
   const authors = Promise.all(Array.from({ length: AUTHORS }, (_, index) => author(index))).finally(() => {
     hasEnded = true
   })
@@ -60,15 +63,18 @@ export function evaluateJourneys(scores: readonly Score<PolicyName>[]): DemoVerd
     const text = `Tidemark: ${tidemark.violations} reads missed the author’s own write. That must never happen.`
     return { kind: 'failed', text }
   }
+
   const strays = tidemark.reads - tidemark.ownReads - tidemark.localFollowerReads
   if (strays > 0) {
     const text = `Tidemark: ${strays} reads of followers, who have written nothing, left their region.`
     return { kind: 'failed', text }
   }
+
   if (tidemark.ownReads === 0 || nearest.violations === 0) {
     const text = `Inconclusive: the nearest replica missed ${nearest.violations} of ${nearest.ownReads} own reads.`
     return { kind: 'inconclusive', text }
   }
+
   const local = Math.round((100 * tidemark.localReads) / tidemark.reads)
   const text = `From the nearest replica, ${nearest.violations} of ${nearest.ownReads} own reads missed the author’s write; with Tidemark none of ${tidemark.ownReads}, and ${local} % of all reads stayed in their region.`
   return { kind: 'proved', text }

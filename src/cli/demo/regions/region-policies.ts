@@ -60,6 +60,7 @@ export class RegionPolicies {
     const [primary, replica, home] = [near.primary, near.replicas[0]!, named(HOME, addresses[HOME]!).primary].map(
       ({ name, url }): NamedPool => ({ node: name, pool: openPool(driver, url) }),
     ) as [NamedPool, NamedPool, NamedPool]
+
     this.#pools = [primary, replica, home]
     this.#policies = [
       plain(

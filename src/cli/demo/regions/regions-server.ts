@@ -43,11 +43,13 @@ export class RegionsServer {
       ['POST /plug', (req, res) => this.#plug(req, res)],
       ['POST /replication', (req, res) => this.#setReplication(req, res)],
     ])
+
     for (const policy of POLICIES) {
       for (const [route, handle] of Object.entries({ ...photoRoutes, 'POST /caption': changeCaption })) {
         routes.set(route.replace('/', `/${policy}/`), (req, res) => this.#inRegion(req, res, policy, handle))
       }
     }
+
     const handlerFor = (route: string) => routes.get(route) ?? dashboardHandler(route, backend.dashboards)
     this.#web = new WebServer({ handlerFor, state: () => this.state, onError })
   }
@@ -69,6 +71,7 @@ export class RegionsServer {
     const { searchParams } = new URL(req.url!, 'http://demo')
     const region = regionNamed(searchParams.get('in'))
     if (region === undefined) return sendText(res, 400, `Say in which region you are: ?in=${REGIONS.join(', ?in=')}.`)
+
     const context: PhotoAppContext = {
       policy,
       scoreboard: this.scoreboard,
@@ -78,6 +81,7 @@ export class RegionsServer {
       profile: `me?in=${regionNamed(searchParams.get('then')) ?? region}`,
       lossTexts: { verdict: 'Your photo has not arrived here yet', tile: 'not here yet' },
     }
+
     const listener = this.#backend.policy(region, policy).listener((...request) => handle(...request, context))
     return listener(req, res)
   }

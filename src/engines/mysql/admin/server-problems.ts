@@ -94,11 +94,13 @@ function problemsOf(facts: ServerFacts, status: ServerStatus, hasPrimary: boolea
   const writers = all.filter(takesWrites)
   const isPrimary = takesWrites(facts)
   if (isPrimary && !status.usable && hasPrimary) return [secondWriter(status, ADVICE)]
+
   const refusal = refusalOf(facts.row, { isPrimary, group: facts.settings })
   if (refusal !== undefined) {
     const [found = '', advice = 'use it as the only server'] = refusal.split('. ')
     return [warning(found, isPrimary ? 'the primary serves every read' : 'this replica serves no reads', advice)]
   }
+
   return [
     ...(status.usable ? [] : [unusable(status)]),
     ...gaps(facts.row, all),
@@ -112,6 +114,7 @@ function unreplicated(facts: ServerFacts): Problem[] {
   const { row, settings, replication, logFilters, memoryTables } = facts
   const isPrimary = takesWrites(facts)
   if (refusalOf(row, { isPrimary, group: settings }) !== undefined) return []
+
   const filters = isPrimary ? logFilters : replication.filters
   const why = 'the primary serves all reads of those tables, all views and all read-only transactions'
   const note = (found: string, advice: string): Problem => ({ severity: 'note', found, why, advice })
@@ -122,20 +125,24 @@ function unreplicated(facts: ServerFacts): Problem[] {
       'if the filter excludes application tables, remove it and rebuild the replicas',
     ),
   )
+
   if (filters === undefined) {
     const hidden = 'if the server has filters, reads of the filtered tables miss writes'
     problems.push(
       misses('the user lacks permission to read the replication filters', hidden, `grant ${privilegesForFilters(row)}`),
     )
   }
+
   if (isPrimary && settings.sql_log_bin === 'OFF') {
     problems.push(
       misses('sql_log_bin = OFF for this user', "the user's writes are not replicated", 'remove the setting from init_connect'),
     )
   }
+
   if (isPrimary && memoryTables.length > 0) {
     problems.push(note(`has MEMORY tables, which a replica empties when it restarts: ${memoryTables.join(', ')}`, 'use InnoDB'))
   }
+
   return problems
 }
 
@@ -186,12 +193,14 @@ function replicaProblems({ row, replication: { follows, status } }: ServerFacts)
     const why = 'other programs can write to it, and it will look like a primary if replication stops'
     problems.push(warning('is a replica, but not read-only', why, `set ${isMariadb(row) ? '' : 'super_'}read_only = ON`))
   }
+
   const stopped = Object.entries(status ?? {}).filter(([name, is]) => /_(IO|SQL)_Running$/.test(name) && is !== 'Yes')
   if (stopped.length > 0) {
     const found = stopped.map(([name, is]) => `${name} is ${is}`).join(' and ')
     const advice = 'look for the error in SHOW REPLICA STATUS, and run START REPLICA'
     problems.push({ ...warning(found, 'the replica receives no new writes', advice), isStuck: true })
   }
+
   if (follows === undefined) {
     problems.push({
       severity: 'note',
@@ -200,6 +209,7 @@ function replicaProblems({ row, replication: { follows, status } }: ServerFacts)
       advice: `grant ${isMariadb(row) ? 'REPLICA MONITOR' : 'REPLICATION CLIENT'}`,
     })
   }
+
   return problems
 }
 

@@ -6,12 +6,14 @@ import type { MysqlNode } from './mysql-node.js'
 
 export function entryBoard(): EntryBoard<MysqlNode> {
   const shownOn = new WeakMap<object, { readonly text: string; readonly hasSlot: boolean }>()
+
   let likely: readonly string[] = []
   const look = async (query: RunQuery, own = '') => {
     const others = await shownEntries(query, [own, ...likely])
     likely = others.map(({ text }) => text)
     return others
   }
+
   return {
     show: (node, text, timeoutMs) =>
       node.own.run('latest', timeoutMs, async ({ wire, incarnation }) => {

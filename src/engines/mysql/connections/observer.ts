@@ -143,9 +143,11 @@ export class Observer {
     const queriedAt = this.#context.clock.now()
     // With one node there is nothing to route, so its first statement need not wait for these internal queries.
     if (this.#context.peers().length === 0) return ALONE
+
     const state = `${row.life} ${row.read_only}`
     const known = this.#facts.state === state ? this.#facts : undefined
     if (known !== undefined && queriedAt - known.queriedAt < REPLICATION_MS) return known
+
     const keepsGroup = known !== undefined && queriedAt - known.groupQueriedAt < GROUP_MS
     const group = keepsGroup ? known.group : variablesIn(row.own === undefined ? [] : await query(GROUP))
     // Only a restart changes the filter of the binary log.
@@ -168,21 +170,26 @@ export class Observer {
       this.#readOnlyIn = incarnation
       return (await this.#staysPrimary(row, incarnation, facts)) ? 'primary' : 'replica'
     }
+
     const { follows, group } = facts
     if (cluster.appointed === node) return 'primary'
+
     if (isDeclared && follows) {
       const leads = (peer: Peer) => (peer.node.role === undefined ? peer.takesWrites(true) : peer.node.role === 'primary')
       return (await Promise.all(peers().map(leads))).includes(true) ? 'replica' : 'primary'
     }
+
     if (follows) return 'replica'
     const declared = peers().find(peer => peer.spec.declaredPrimary && peer.node.role !== 'replica')
     if (declared === undefined || this.#readOnlyIn === incarnation || (node === cluster.primary && node.role === 'primary'))
       return 'primary'
+
     const around = { isPrimary: true, group }
     if (refusalOf(row, around) === undefined) {
       const { own, highest } = executedOf(row, around)
       if (follows === false || own.some(origin => highest.has(origin))) return 'primary'
     }
+
     if (this.#carelessIn !== incarnation && !(await declared.takesWrites(false))) return 'primary'
     this.#carelessIn = incarnation
     return 'replica'

@@ -44,6 +44,7 @@ export class OwnConnections {
       const { user, password = '' } = monitor
       Object.assign(options, { user, password: typeof password === 'function' ? await password() : password })
     }
+
     signal?.throwIfAborted()
     return new Promise((resolve, reject) => {
       const withdraw = pool.acquire((error, lease) => (lease ? resolve(lease) : reject(error)))
@@ -122,6 +123,7 @@ export async function onLease<T>(
     coming.then(late => late.release()).catch(() => {})
     throw got.cause
   }
+
   // If the connection has come after the limit, this process has stood still.
   const leftMs = Math.ceil(until - clock.now())
   return await useLease(clock, got.value, leftMs > 0 ? leftMs : timeoutMs, work)

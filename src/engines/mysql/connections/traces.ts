@@ -35,11 +35,13 @@ export class Traces {
       this.#user = this.#user === undefined || this.#user === user ? user : SEVERAL
       this.#isNewLease = false
     }
+
     const clearing = this.#foreign === 'none' ? undefined : this.#against(statement, seesId)
     if (clearing === CLEAR_ALL) {
       this.hasId = false
       this.#user = user
     }
+
     // `LAST_INSERT_ID(7)` and `INSERT … RETURNING` set the id, and have no header that tells so.
     this.hasId ||= statement.state !== 'none' || (statement.kind === 'write' && statement.words?.includes('returning') !== false)
     return clearing

@@ -165,11 +165,13 @@ export class UnreplicatedTables {
       if (reason !== undefined || this.#unlogged.has(name!.toLowerCase())) this.#names.add(name!.toLowerCase())
       if (reason !== undefined) lacking.set(reason, [...(lacking.get(reason) ?? []).slice(0, 5), `${db}.${name}`])
     }
+
     const hasTables = this.#names.size > 0
     for (const { db, name } of tables.filter(({ is_view }) => isOn(is_view))) {
       // The view may read a table that the user does not see.
       if (hasTables || filterOf(db!) !== undefined) this.#names.add(name!.toLowerCase())
     }
+
     for (const [reason, names] of lacking) {
       const shown = names.length > 5 ? `${names.slice(0, 5).join(', ')} and others` : names.join(', ')
       this.#context.log.once(

@@ -28,6 +28,7 @@ export function asDriver(pool: Pool): PoolAsDriver {
   const routed: unknown = pool
   if (!(routed instanceof RoutedPool))
     throw new ConfigurationError('asDriver() needs a pool from tidemark/mysql; expected db.pool')
+
   const forLibrary = (options: ConnectionOptions = {}) => {
     const own = routed.fork()
     const config = own.config.connectionConfig
@@ -37,6 +38,7 @@ export function asDriver(pool: Pool): PoolAsDriver {
     if (!/^(?:local|Z|[+-]\d\d:\d\d)$/.test(config.timezone!)) config.timezone = 'Z'
     return own
   }
+
   return {
     createPool: options => forLibrary(options) as unknown as Pool,
     createConnection(options) {

@@ -51,13 +51,16 @@ export function asPrismaPool<MariadbPool = never>(pool: Pool): MariadbPool {
   const routed: unknown = pool
   if (!(routed instanceof RoutedPool))
     throw new ConfigurationError('asPrismaPool() needs a pool from tidemark/mysql; expected db.pool')
+
   if (!((routed.config.connectionConfig as { clientFlags: number }).clientFlags & FOUND_ROWS)) {
     throw new ConfigurationError(
       "Prisma counts the rows that an UPDATE finds. Remove flags: ['-FOUND_ROWS'] from the option pool",
     )
   }
+
   const typed = requireDriver().TypedParameter
   const own = asDriver(pool).createPool(ROWS).promise()
+
   const getConnection = async () => {
     const given = await own.getConnection()
     const { connection } = given
@@ -68,6 +71,7 @@ export function asPrismaPool<MariadbPool = never>(pool: Pool): MariadbPool {
       release: () => given.release(),
     }
   }
+
   return { ...statementsOf(own, typed), getConnection, end: () => own.end() } as MariadbPool
 }
 

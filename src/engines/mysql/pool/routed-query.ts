@@ -113,6 +113,7 @@ export class RoutedQuery extends EventEmitter implements Request {
             if (closes && !breaksConnection(error)) connection.unprepare(this.call.input as string)
             done(error, rows, fields)
           }
+
     try {
       if (this.#callback === undefined && !this.isSpent) this.#sendForEvents(connection, end)
       else this.call.sendOn(connection, end)
@@ -132,17 +133,20 @@ export class RoutedQuery extends EventEmitter implements Request {
       else this.#callback(null, rows)
       this.emit('end')
     }
+
     const end = (error: unknown, result?: readonly unknown[]) => {
       this.#emitHeaders()
       if (this.#held === undefined) return deliver(error, result)
       this.#held.add(inThisContext(() => deliver(error, result)))
       this.#held.release()
     }
+
     // Outside the promise chain, an exception of the application is an uncaught one, as with the driver.
     work.then(
       result => process.nextTick(end, null, result),
       error => process.nextTick(end, error),
     )
+
     return this
   }
 
@@ -156,12 +160,14 @@ export class RoutedQuery extends EventEmitter implements Request {
       flow.resume()
       if (!stream.readableEnded) stream.emit('end')
     })
+
     this.on('fields', fields => stream.destroyed || stream.emit('fields', fields))
     this.on('result', (row, index) => {
       if (stream.destroyed) return
       if (!stream.push(row)) flow.pause()
       stream.emit('result', row, index)
     })
+
     this.on('error', error => stream.destroy(error)).on('end', () => stream.destroyed || stream.push(null))
     return stream
   }
@@ -174,6 +180,7 @@ export class RoutedQuery extends EventEmitter implements Request {
     let isHeader = false
     // The server describes the columns before it runs the statement. Until a row follows, another server can still take over.
     let heldFields: unknown
+
     const emitFields = () => {
       const fields = heldFields
       if (fields === undefined) return
@@ -183,6 +190,7 @@ export class RoutedQuery extends EventEmitter implements Request {
       this.#emitHeaders()
       this.#emit!('fields', fields)
     }
+
     const end = (error?: unknown) => {
       if (hasEnded) return
       if (!error) emitFields()
@@ -192,6 +200,7 @@ export class RoutedQuery extends EventEmitter implements Request {
       this.#flow?.follow(undefined)
       done(error, seen.length > 1 ? seen : seen[0])
     }
+
     connection.on('error', end)
     command.on('error', end).on('end', end)
     command.on('fields', fields => {
@@ -201,6 +210,7 @@ export class RoutedQuery extends EventEmitter implements Request {
       heldFields = fields
       if (!isHeader) seen.push([])
     })
+
     command.on('result', (row, index) => {
       if (hasEnded) return
       emitFields()

@@ -69,11 +69,13 @@ export function mayDrop(filter: Filter, database: string, schema: string, table?
   const list = (rule: string) =>
     (filter[`replicate_${rule}`] ?? filter[`binlog_${rule}`])?.split(',').map(each => each.trim()) ?? []
   if (Object.keys(filter).some(name => name.endsWith('_ids'))) return true
+
   const rewritten = filter.replicate_rewrite_db?.split(/[\s(),]+|->/).filter(Boolean) ?? []
   const ignoredSchemas = [...list('ignore_db'), ...rewritten].map(name => name.toLowerCase())
   const isOut = (name: string) =>
     ignoredSchemas.includes(name.toLowerCase()) || (list('do_db').length > 0 && !list('do_db').includes(name))
   if (isOut(schema) || isOut(database)) return true
+
   const patternsOf = (rule: string) => [...list(`${rule}_table`).map(literally), ...list(`wild_${rule}_table`)]
   // Whether letter case counts depends on the server. So it counts for what is let through, and not for what is ignored.
   const [allowed, ignored] = [patternsOf('do'), patternsOf('ignore')]
@@ -81,6 +83,7 @@ export function mayDrop(filter: Filter, database: string, schema: string, table?
     const isAllowed = allowed.length === 0 || allowed.some(pattern => isLike(`${schema}.\0`, pattern, ''))
     return !isAllowed || ignored.some(pattern => isLike(schema, pattern.split('.')[0]!, 'i'))
   }
+
   const name = `${schema}.${table}`
   return (allowed.length > 0 && !allowed.some(each => isLike(name, each, ''))) || ignored.some(each => isLike(name, each, 'i'))
 }

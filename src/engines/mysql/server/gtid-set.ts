@@ -28,6 +28,7 @@ export function parseGtids(text: string): GtidSet {
       highest: last > highest ? last : highest,
     })
   }
+
   for (const member of text.split(',')) {
     const [uuid = '', ...parts] = member.trim().split(':')
     const mariadb = parts.length === 0 ? OF_MARIADB.exec(uuid) : null
@@ -40,5 +41,6 @@ export function parseGtids(text: string): GtidSet {
       else add(source, BigInt(interval[1]!), BigInt(interval[2] ?? interval[1]!))
     }
   }
+
   return set
 }

@@ -87,6 +87,7 @@ function ofMariadb(row: Row, { isPrimary, source, ofPrimary }: Surroundings): Ex
     const before = [...known].filter(([origin, end]) => origin.startsWith(domain) && end < number)
     raised(applied, new Map(before))
   }
+
   const own = new Set([row.own!, ...[...logged.keys()].filter(isOwn)])
   return { server, source, own: [...own], applied, highest: raised(logged, applied), hidesGaps: true }
 }

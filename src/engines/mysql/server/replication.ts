@@ -42,6 +42,7 @@ export async function queryReplication(query: RunQuery, row: Row, isRefusal: (er
     const rules = running && (await orNothing(MARIADB_FILTER))
     return { follows: running && variablesIn(running).Slaves_running !== '0', filters: rules && filtersIn(rules) }
   }
+
   const runs = (channel: Row) => Object.entries(channel).some(([name, is]) => /_(IO|SQL)_Running$/.test(name) && is !== 'No')
   const status = channels.find(runs) ?? channels[0]
   const source = status?.Source_UUID || (isMariadb(row) ? status?.Master_Server_Id : undefined)

@@ -81,6 +81,7 @@ export async function adopt(
   const entries = Object.entries(own.values).map(([name, value]) => [name, wanted(name) === undefined ? value : wanted(name)])
   const values = Object.fromEntries(entries.map(([name, value]) => [name, value === 'SERIALIZABLE' ? 'REPEATABLE-READ' : value]))
   if (own.offsets === primary.offsets && assignment(values) === assignment(own.values)) return values
+
   let reason = `its time_zone ${primary.values.time_zone} is not the primary's. Give both servers the same default_time_zone`
   for (const time_zone of [primary.values.time_zone, ...fixedZoneOf(primary)]) {
     try {
@@ -91,6 +92,7 @@ export async function adopt(
       reason = `it refuses the primary's settings (${(error as Error).message}). Give both servers the same time_zone and sql_mode`
     }
   }
+
   return reason
 }
 

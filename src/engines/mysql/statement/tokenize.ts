@@ -50,6 +50,7 @@ export function tokenize(text: string, escaping: string): Tokenized {
       break
     }
   }
+
   if (tokens.length > 0) statements.push(tokens)
   return { statements, comments, hasExecutableComment: comments.some(comment => EXECUTABLE.test(comment)) }
 }

@@ -150,6 +150,7 @@ function setUpOf(name: string, missing: string): TableSetUp {
       'settled decimal(20) NOT NULL, reign varbinary(16) NOT NULL, touched datetime(6) NOT NULL, ' +
       'PRIMARY KEY (user_key, lineage), KEY (touched)) ENGINE = InnoDB',
   ]
+
   const grants = [name, missing].map(table => `GRANT SELECT, INSERT, UPDATE, DELETE ON ${table} TO application`)
   return {
     name,

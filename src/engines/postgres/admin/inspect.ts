@@ -126,6 +126,7 @@ export async function onConnection<R>(
     query_timeout: timeoutMs,
   })
   client.on('error', () => {}) // A broken connection also fails the query.
+
   try {
     await client.connect()
     return await action(client)
@@ -138,6 +139,7 @@ async function queryFacts(client: pg.Client): Promise<ServerFacts> {
   const { rows: versions } = await client.query<{ number: number }>(`select current_setting('server_version_num')::int as number`)
   const versionNumber = versions[0]!.number
   if (versionNumber < MIN_VERSION) throw new TooOldError(String(Math.floor(versionNumber / 10_000)))
+
   const { rows: rights } = await client.query<{ schema: FunctionSchema | null }>(`select ${FUNCTION_SCHEMA} as schema`)
   const row = (await client.query<FactsRow>(factsQuery(rights[0]!.schema))).rows[0]!
   return {

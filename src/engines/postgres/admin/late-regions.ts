@@ -44,6 +44,7 @@ async function stillMissing(
   const lackedBy = (arrived: ReadonlyMap<string, bigint>) => others.filter(other => !hasArrived(other, arrived))
   const missing = lackedBy(here.facts.region.positions)
   if (missing.length === 0 || here.facts.region.missingRights.includes('SELECT')) return []
+
   return onConnection(here.spec, driver, async client => {
     const deadline = performance.now() + ARRIVAL_MS
     for (;;) {

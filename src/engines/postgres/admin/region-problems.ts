@@ -33,6 +33,7 @@ export function regionProblems(facts: RegionFacts, others: number, late: readonl
       advice: `subscribe to the publication tidemark_regions of each other region, together with its tables (${GUIDE})`,
     })
   }
+
   for (const slot of missingStandbys) {
     problems.push({
       severity: 'warning',
@@ -41,6 +42,7 @@ export function regionProblems(facts: RegionFacts, others: number, late: readonl
       advice: `start the standby. If it stays down, remove the slot from synchronized_standby_slots (${GUIDE})`,
     })
   }
+
   if (missingRights.length > 0) {
     problems.push({
       severity: 'warning',
@@ -49,6 +51,7 @@ export function regionProblems(facts: RegionFacts, others: number, late: readonl
       advice: `run: GRANT SELECT, INSERT, DELETE ON tidemark_regions TO "${user}"`,
     })
   }
+
   // Any other problem is probably the reason.
   if (problems.length === 0) problems.push(...late.map(lateRegion))
   if (others + 1 >= NEEDS_RULE && withoutRule !== null) {
@@ -60,6 +63,7 @@ export function regionProblems(facts: RegionFacts, others: number, late: readonl
         'if users edit these rows, use examples/regions/converge.sql, or a tool with such a rule (docs/advanced/regions.md)',
     })
   }
+
   return problems.map(problem => ({ ...problem, mayMissWrites: true }))
 }
 
@@ -97,6 +101,7 @@ function subscriptionProblems(subscription: Subscription): Problem[] {
       advice: 'check the network to the other region, and the load of its primary',
     })
   }
+
   if (lacksPositions(subscription)) {
     problems.push({
       severity: 'warning',
@@ -105,5 +110,6 @@ function subscriptionProblems(subscription: Subscription): Problem[] {
       advice: `replicate both through one subscription (${GUIDE})`,
     })
   }
+
   return problems
 }

@@ -107,6 +107,7 @@ function primaryProblems(facts: ServerFacts): Problem[] {
       advice: 'turn it off for the server, the database and the role',
     })
   }
+
   if (settings.synchronous_commit === 'off') {
     problems.push({
       severity: 'warning',
@@ -115,6 +116,7 @@ function primaryProblems(facts: ServerFacts): Problem[] {
       advice: 'set it to on, or at least to local. Use off only in transactions that you can afford to lose',
     })
   }
+
   for (const name of ['fsync', 'full_page_writes'] as const) {
     if (settings[name] !== 'off') continue
     problems.push({
@@ -124,6 +126,7 @@ function primaryProblems(facts: ServerFacts): Problem[] {
       advice: 'turn it on, unless this is a test server',
     })
   }
+
   if (!maySeeReceiver) {
     problems.push({
       severity: 'note',
@@ -139,6 +142,7 @@ function primaryProblems(facts: ServerFacts): Problem[] {
       advice: historyAdvice(facts),
     })
   }
+
   return problems
 }
 
@@ -156,6 +160,7 @@ function standbyProblems(facts: ServerFacts, status: ServerStatus): Problem[] {
       isStuck: true,
     })
   }
+
   if (delayMs > 0) {
     problems.push({
       severity: 'note',
@@ -164,6 +169,7 @@ function standbyProblems(facts: ServerFacts, status: ServerStatus): Problem[] {
       advice: "set it to 0. If the delay is intentional, remove this standby's URL instead",
     })
   }
+
   if (conflictMs !== 0 && settings.hot_standby_feedback === 'off') {
     problems.push({
       severity: 'note',
@@ -172,6 +178,7 @@ function standbyProblems(facts: ServerFacts, status: ServerStatus): Problem[] {
       advice: 'set hot_standby_feedback = on. The primary then keeps dead rows for as long as a query here may need them',
     })
   }
+
   if (settings.recovery_target_timeline !== 'latest') {
     problems.push({
       severity: 'note',
@@ -180,6 +187,7 @@ function standbyProblems(facts: ServerFacts, status: ServerStatus): Problem[] {
       advice: 'set it to latest',
     })
   }
+
   const isExplained = problems.some(({ isStuck }) => isStuck)
   return status.isStuck && isExplained ? problems : [...problems, ...longLag(status)]
 }
@@ -196,6 +204,7 @@ function receiverProblems({ maySeeReceiver, receiver, settings, user }: ServerFa
     ]
   }
   if (receiver === 'streaming') return []
+
   if (receiver === undefined && (settings.restore_command ?? '') !== '') {
     return [
       {
@@ -206,6 +215,7 @@ function receiverProblems({ maySeeReceiver, receiver, settings, user }: ServerFa
       },
     ]
   }
+
   return [
     {
       severity: 'warning',

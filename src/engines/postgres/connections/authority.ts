@@ -35,6 +35,7 @@ export function authorityOf(config: TidemarkConfig, driver: Driver, clock: Clock
   const { authority } = config
   if (authority === undefined) return undefined
   if (typeof authority === 'function') return functionAuthority(authority)
+
   if (typeof authority === 'string' || Array.isArray(authority)) {
     const urls = authorityUrls(authority)
     if (HTTP.test(urls[0]!))
@@ -44,11 +45,13 @@ export function authorityOf(config: TidemarkConfig, driver: Driver, clock: Clock
       )
     return addressAuthority({ connectionString: urls[0]! }, config, driver, clock)
   }
+
   // Without a host the driver would connect to the local server.
   const own = authority as pg.ClientConfig | null
   if (typeof own?.host !== 'string' && typeof own?.connectionString !== 'string') {
     throw new ConfigurationError(`authority is ${describeValue(authority)} without a host; ${EXPECTED}`)
   }
+
   return addressAuthority(own, config, driver, clock)
 }
 
@@ -96,6 +99,7 @@ function addressAuthority(own: pg.ClientConfig, config: TidemarkConfig, driver: 
   const name = destinationOf(clientConfig, driver).address
   checkTls(clientConfig, driver)
   const timeoutMs = authorityLimitMs(config.pollTimeoutMs ?? DEFAULTS.pollTimeoutMs)
+
   // See `identifier.ts`. Each refused internal query would leave an error in the server's log.
   let hasRefused = false
   const internalQuery = async (client: pg.Client) => {
@@ -107,6 +111,7 @@ function addressAuthority(own: pg.ClientConfig, config: TidemarkConfig, driver: 
     }
     return client.query<CheckRow>({ ...PLAIN_CHECK })
   }
+
   return {
     name,
     async ask(signal) {

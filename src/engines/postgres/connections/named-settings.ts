@@ -40,6 +40,7 @@ export class NamedSettings implements SettingsCheck {
       return COMPUTED
     }
     if (this.ready(names) !== undefined) return NOT_COMPARED
+
     const { cluster, nodes } = this.#context
     const ofPrimary = nodes().find(({ node }) => node === cluster.primary)?.settings.samples.application?.named
     for (const name of names) {
@@ -53,6 +54,7 @@ export class NamedSettings implements SettingsCheck {
         if (own == null || value === null || !isSameValue(name, own, value)) return this.#differing(node, name)
       }
     }
+
     return undefined
   }
 

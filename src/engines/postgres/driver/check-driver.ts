@@ -28,6 +28,7 @@ export function checkDriver(Client: unknown, whose: string): void {
   const { Query } = (Client ?? {}) as Partial<ClientClass>
   // A function that makes clients shows nothing before it is called.
   if (Query === undefined) return
+
   const config = { text: '' }
   const query = new Query(config, [])
   if (query.handleDataRow === undefined && '_arrayMode' in query) {
@@ -35,6 +36,7 @@ export function checkDriver(Client: unknown, whose: string): void {
       `${whose} uses pg-native, and Tidemark needs the JavaScript client of pg. Use pg.Pool in place of pg.native.Pool, and unset NODE_PG_FORCE_NATIVE`,
     )
   }
+
   const client = sampleOf(Client as ClientClass)
   const samples = { Client: client, Connection: client.connection, Query: query }
   const missing = Object.entries(samples).flatMap(([owner, sample = {}]) =>
@@ -43,9 +45,11 @@ export function checkDriver(Client: unknown, whose: string): void {
       .filter(name => !Object.hasOwn(sample, name) && Reflect.get(sample, name) === undefined)
       .map(name => `${owner}.${name}`),
   )
+
   // 8.23.0 has all members. But it leaves one call's values and callback in the caller's object, for the next call.
   if ('values' in config) missing.push("a copy of each query's options")
   if (missing.length === 0) return
+
   throw new ConfigurationError(
     `${whose} uses a pg that is too old or too new: it lacks ${missing.join(', ')}, so acknowledged writes could be lost. tidemark/postgres needs pg 8.23.1 or newer: npm install pg@latest. "npm ls pg" shows older copies. If it is newer, update Tidemark. To keep this pg, use startProxy() of tidemark/proxy`,
   )

@@ -62,11 +62,13 @@ function refuseVariables({ PGSSLMODE: mode, PGREQUIRESSL, PGSSLROOTCERT, PGCHANN
     const expected = 'expected disable, require, verify-ca or verify-full, in lower case and without quotes or spaces'
     throw new ConfigurationError(`PGSSLMODE is ${JSON.stringify(mode)}, so the driver would connect without TLS; ${expected}`)
   }
+
   const requests = {
     PGREQUIRESSL: PGREQUIRESSL?.startsWith('1'),
     PGSSLROOTCERT: PGSSLROOTCERT?.trim() === 'system',
     PGCHANNELBINDING: /require/i.test(PGCHANNELBINDING ?? ''),
   }
+
   const name = Object.entries(requests).find(([, isRequest]) => isRequest)?.[0]
   if (name !== undefined)
     throw new ConfigurationError(`the driver would ignore ${name}, and connect without TLS; set PGSSLMODE=verify-full`)

@@ -109,6 +109,7 @@ function addSettings({ requests, isPipelined }: Plan, settings: readonly DriverS
 function planStatement(facts: Facts): Plan {
   const { fetches, internalQueries, standsAlone } = facts
   if (facts.isGuarded) return planGuarded(facts)
+
   switch (fetches) {
     case 'nothing':
     case 'commit':

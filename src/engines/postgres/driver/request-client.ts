@@ -28,6 +28,7 @@ export function requestClient(pool: pg.Pool, callback: (error: unknown, connecti
     isOver = true
     callback(error, client as Connection | undefined)
   })
+
   const pending = queue[place]
   return () => {
     const at = isOver || pending === undefined ? -1 : queue.indexOf(pending)

@@ -31,6 +31,7 @@ export function sendPlan(
   // Only in this mode does the driver close the connection at its time-out. Later requests would wait behind the first.
   const wasPipelined = isPipelined && setPipelined(connection, true)
   let left = requests.length
+
   const goOn = (at: number, error: Error | null | undefined): void => {
     if (isPipelined ? --left === 0 : at === last) {
       if (isPipelined) setPipelined(connection, wasPipelined)
@@ -41,6 +42,7 @@ export function sendPlan(
       sendRequest(connection, requests[next]!, given, reply, answerTo(next))
     }
   }
+
   const answerTo =
     (at: number): QueryCallback =>
     (error, result) => {
@@ -50,6 +52,7 @@ export function sendPlan(
       if (error && (last > 0 || first.length > 1)) queueMicrotask(() => goOn(at, error))
       else goOn(at, error)
     }
+
   const stream = last > 0 && isPipelined ? connection.connection?.stream : undefined
   stream?.cork?.()
   for (let at = 0; at <= (isPipelined ? last : 0); at++) sendRequest(connection, requests[at]!, given, reply, answerTo(at))

@@ -48,5 +48,6 @@ function serializerOf(Query: QueryClass): Serialize {
       sync: skip,
     } as unknown as Wire)
   } catch {}
+
   return found
 }

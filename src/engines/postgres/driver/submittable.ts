@@ -65,6 +65,7 @@ export async function sendSubmittable(
   holdError: () => Promise<unknown> | undefined = () => undefined,
 ): Promise<Ending> {
   const wasPipelined = connection.pipeline
+
   const { handleError, handleReadyForQuery } = submittable
   const ending = new Promise<Ending>(resolve => {
     submittable.handleReadyForQuery = (...args) => {
@@ -81,6 +82,7 @@ export async function sendSubmittable(
       if (delivered === undefined) deliverError()
     }
   })
+
   // On a connection that pipelines, the driver refuses cursors.
   if (wasPipelined) connection.pipeline = false
   const stopHearing = hearInThisContext(connection.connection?.stream as EventEmitter | undefined)
@@ -136,11 +138,13 @@ export function holdRows(submittable: Submittable): void {
   const { emit } = query
   // A cursor commits only when its rows have been read.
   if (emit === undefined || 'read' in query) return
+
   const held = new HeldRows()
   query.emit = (...args) => {
     held.add(() => emit.apply(query, args))
     return true
   }
+
   for (const name of ['handleError', 'handleReadyForQuery'] as const) {
     const handle = query[name]
     query[name] = (...args: unknown[]) => {

@@ -152,6 +152,7 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
   /** Runs a cursor or a stream to its end. Resolves to the error that the cursor or stream got, if any. */
   async submit(submittable: Submittable, statement: ClientStatement<PostgresTypes>): Promise<unknown> {
     const { classified } = statement
+
     let finishSubmittable: Ending['finish'] = () => {}
     const failure = await this.stream(statement, async onEnd => {
       this.#note(statement)
@@ -172,6 +173,7 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
       if (error !== undefined && breaksConnection(error)) this.cut()
       return this.#answerOf(undefined, error)
     })
+
     finishSubmittable(failure)
     return failure
   }
@@ -259,6 +261,7 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
       sending.interrupt ??= new Interrupt<Lease>(undefined, lease, target)
       sending.interrupt.abort(timeout)
     })
+
     const fetches = this.#fetchesFor(classified, needsPosition)
     const settings = this.#settingsFor(classified)
     const onAnswer = timer?.noteAnswer

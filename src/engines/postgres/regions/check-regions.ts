@@ -35,22 +35,26 @@ export async function checkRegions(database: Database<Lease, PostgresNodeSpec, P
     (await primary?.query<R>(sql, CHECK_TIMEOUT_MS).catch(() => undefined)) ?? []
   const [rights] = await query<Rights>(RIGHTS)
   if (rights === undefined) return
+
   const grant = `GRANT SELECT, INSERT, DELETE ON tidemark_regions TO ${rights.user};`
   if (!rights.mayRead) {
     throw new ConfigurationError(
       `the table tidemark_regions is missing, or the database user lacks permission to read it. Run this on the primary of every region, and have the other regions subscribe to the publication:\n${CREATE_REGION_TABLE}\n${grant}`,
     )
   }
+
   if (!rights.mayWrite) {
     database.warn(
       `the database user lacks permission to write to tidemark_regions, so users who write here have to wait in other regions. On the primary of every region, run: ${grant}`,
     )
   }
+
   for (const { name } of (await query<Subscription>(SUBSCRIPTIONS)).filter(lacksPositions)) {
     database.warn(
       `the subscription ${name} replicates rows from another region, but not the table tidemark_regions, so reads may miss writes from that region. One subscription must replicate both: see docs/advanced/regions.md`,
     )
   }
+
   const [unruled] = regions >= NEEDS_RULE ? await query<WithoutRule>(WITHOUT_RULE) : []
   if (unruled?.tables) {
     database.warn(

@@ -21,6 +21,7 @@ export const WAITING_FOR_LOCKS =
 export function moveBlockedReads({ context, inFlight }: Executor<Lease, PostgresNode>): void {
   const { cluster, clock, nodes } = context
   const queriedAt = new WeakMap<Node, number>()
+
   const look = async (node: Node, target: PostgresNode) => {
     const before = new Set(inFlight.readsOn(node))
     if (before.size === 0) return
@@ -33,6 +34,7 @@ export function moveBlockedReads({ context, inFlight }: Executor<Lease, Postgres
       target.cut(lease, new BlockedReadError(node.id))
     }
   }
+
   cluster.onChange(node => {
     const now = clock.now()
     if (node.role !== 'replica' || node.balanced || node.inFlight === 0 || cluster.primary?.reachable !== true) return

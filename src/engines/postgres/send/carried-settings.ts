@@ -55,6 +55,7 @@ export class CarriedSettings {
   after(sent: ClientStatement<PostgresTypes>): CarriedSettings | undefined {
     const { constantSettings, hint } = sent.classified.statement
     if (constantSettings === undefined || hint === 'primary') return undefined
+
     let settings = this.#settings
     for (const [named, given] of constantSettings) {
       const name = settingName(textOf(named, sent) ?? '')
@@ -66,6 +67,7 @@ export class CarriedSettings {
       const kept = settings.filter(([other, earlier]) => other !== name || (name === 'datestyle' && earlier !== value))
       settings = [...kept, [name, value]]
     }
+
     return new CarriedSettings(settings)
   }
 

@@ -20,6 +20,7 @@ export function effectOf(sent: Statement): Effect {
   if (kind === 'begin' || (onlySetsLocally && valuesOf(sent).every(isPrimitive))) return 'repeatable'
   if (kind === 'session') return declaresCursor ? 'pins' : classified.state === 'none' ? 'repeatable' : 'needs-primary'
   if (classified.isPending) return 'needs-primary'
+
   // The rule judges a name by every schema. On this search path, a namesake that writes may be out of reach.
   const isPlainOnPath =
     !classified.onlyReads && classified.standby && classified.path !== undefined && classified.state === 'none'

@@ -39,6 +39,7 @@ export async function sendDurably(
   } catch (error) {
     return Object.assign(new Reply(), { error })
   }
+
   const stopWatching = endLongCommit(lease, target, timeoutMs, clock)
   const reply = await new Promise<Reply>(resolve => sendStatement(lease, { ...sendable, needs: 'remote-apply' }, resolve))
   // The connection must not be given back while a request to stop waiting is under way.
@@ -58,6 +59,7 @@ export async function sendDurably(
 export function endLongCommit(lease: Lease, target: PostgresNode, timeoutMs: number, clock: Clock): () => Promise<void> {
   let timer: Timer | undefined
   let over = false
+
   let querying = Promise.resolve()
   const watch = (delayMs: number) => {
     timer = clock.setTimer(() => {
@@ -73,6 +75,7 @@ export function endLongCommit(lease: Lease, target: PostgresNode, timeoutMs: num
         })
     }, delayMs)
   }
+
   watch(timeoutMs)
   return () => {
     over = true

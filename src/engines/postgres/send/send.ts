@@ -103,6 +103,7 @@ function retryPositionQuery(lease: Lease, reply: Reply, ownBegin: ReturnType<typ
     done(reply)
     return
   }
+
   // After a failure, a transaction that we have begun in front of the statement is still open. Through pgpool-II it is
   // even after a failed COMMIT.
   const rollsBack = ownBegin === 'front' && reply.error !== undefined
@@ -137,6 +138,7 @@ function creditPooled(lease: Lease, reply: Reply, done: Done): void {
     done(reply)
     return
   }
+
   // A new check of the connection tells which timeline this server writes.
   lease.renew().then(
     () => end(isExpected()),

@@ -11,6 +11,7 @@ import { ConnectionView } from './connection-view.js'
 export function logDifferences(cluster: Cluster, warn: (message: string) => void): void {
   const logged = new WeakMap<Node, ReadonlySet<string>>()
   const compared = new WeakMap<NodeView, NodeView>()
+
   const compare = (node: Node) => {
     const { primary } = cluster
     if (primary === undefined || node.role !== 'replica' || !node.usable) return
@@ -29,6 +30,7 @@ export function logDifferences(cluster: Cluster, warn: (message: string) => void
       `${node.id} may return different results than the primary: its connections have ${differences.join('; ')}. It still serves reads${exception}. Give both the same settings, privileges and row-level policies`,
     )
   }
+
   for (const node of cluster.nodes) compare(node)
   cluster.onChange(compare)
   logRefusals(cluster, warn)

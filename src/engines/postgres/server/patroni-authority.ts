@@ -98,6 +98,7 @@ class LeaderSearch {
     const status = await statusOf(member.url, this.#signal)
     const { primary, cluster } = status
     if (member.cluster !== undefined && member.cluster !== cluster) throw new Error('runs no server of this cluster')
+
     if (typeof primary === 'string') this.#reasons.push(`${member.url.host} ${primary}`)
     else if (!this.#isFound) {
       this.#isFound = true
@@ -108,6 +109,7 @@ class LeaderSearch {
       })
       if (this.#clock.now() - this.#roster.learnedAt > LIST_KEPT_MS) void this.#learnFrom(status)
     }
+
     return status
   }
 

@@ -80,9 +80,11 @@ export async function ancestorFromWalDirectory(
   if (settings?.timeline !== hex || settings.began_here !== 'true') return undefined
   // Windows is the only system where shared memory is of the type `windows`.
   if (settings.archive_mode !== 'off' || settings.shared_memory === 'windows') return undefined
+
   const first = await names()
   const [checkpointer] = await query(CHECKPOINTER)
   if (!NOT_REMOVING.includes(String(checkpointer?.wait_event))) return undefined
+
   return ancestorFromNames(timeline, { segmentSize: BigInt(String(settings.segment_size)), first, second: await names() })
 }
 

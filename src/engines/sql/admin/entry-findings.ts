@@ -37,6 +37,7 @@ export function keptOut(shown: readonly ShownEntry[], incarnation: string, serve
   // A process with replicas switched off waits only for those that others read from. It is not the cause if none does.
   const other = whoSkips(isWanted ? entries : readers, key, servers)
   if (other === undefined) return []
+
   return [
     {
       severity: 'warning',

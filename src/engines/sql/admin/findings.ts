@@ -81,6 +81,7 @@ function clusterProblems(reports: readonly NodeReport[], hasPrimary: boolean, ad
           : `${facts.length < reports.length ? SEE_SERVERS : "add the primary's URL"}. Promote a replica only if the primary has failed`,
     })
   }
+
   const systems = new Set(facts.map(({ system }) => system)).size
   if (systems > 1) {
     problems.push({
@@ -90,6 +91,7 @@ function clusterProblems(reports: readonly NodeReport[], hasPrimary: boolean, ad
       advice: 'remove the URLs of the other systems',
     })
   }
+
   if (primaries > 1 && systems === 1 && !hasPrimary) {
     problems.push({
       severity: 'warning',
@@ -98,6 +100,7 @@ function clusterProblems(reports: readonly NodeReport[], hasPrimary: boolean, ad
       advice: `choose the primary (${advice.choosePrimary}), and rebuild each of the others ${advice.asReplica}`,
     })
   }
+
   if (usable.length > 0 && !usable.some(({ status }) => status.role === 'replica')) {
     problems.push({
       severity: 'note',
@@ -106,6 +109,7 @@ function clusterProblems(reports: readonly NodeReport[], hasPrimary: boolean, ad
       advice: reports.length > usable.length ? SEE_SERVERS : "add the replicas' URLs",
     })
   }
+
   return problems
 }
 

@@ -297,6 +297,7 @@ export abstract class SqlStatements<T extends SqlTypes> {
       throw refusal !== undefined && reason === 'behind' && isUnanswered ? refusal.cause : error
     })
     if (refusal === undefined) return result
+
     // Only after the primary has run it. If the primary refuses it too, the fault is in the caller's values, and says
     // nothing of the text.
     const db = this.executor.cluster.name
@@ -320,6 +321,7 @@ export abstract class SqlStatements<T extends SqlTypes> {
       own: options.cache === undefined ? undefined : this.ownRows(options.cache),
       onServed: (outcome: Outcome) => this.#onServed(scope, statement, outcome),
     }
+
     const send = this.readerOf(scope, statement)
     return this.executor.read(scope, read, options.logEntry?.watch(send) ?? send).catch(error => {
       if (error instanceof PrimaryNeeded) return this.moveToPrimary(scope, statement, error)

@@ -25,11 +25,13 @@ export async function onPrimaryForStore<L extends Lease, N extends EngineNode<L>
   await ready()
   const node = cluster.primary
   if (node === undefined) throw new NoPrimaryError(cluster)
+
   const lease = await acquire(executor.targetOf(node))
   if (node !== cluster.primary || lease.writes === undefined || lease.writes !== cluster.lineage) {
     lease.release()
     throw new NoPrimaryError(cluster)
   }
+
   const limit = new AbortController()
   const timer = clock.setTimer(() => limit.abort(new Error(`no answer within ${LIMIT_MS} ms`)), LIMIT_MS, { keepAlive: true })
   try {

@@ -40,12 +40,14 @@ export function runLocally(step: WireStep, client: Client, last: () => string): 
   const { context, transaction, servers, status } = client
   const { tag = '', text, shows, token, modes, isOwn } = step.shape!
   if (servers.primary!.isPooled && !isOwn) return undefined
+
   if (tag === 'COMMIT' || tag === 'ROLLBACK') {
     if (status === STATUS.idle || servers.primary!.status !== STATUS.idle) return undefined
     transaction.leave()
     return { tag: status === STATUS.failed ? 'ROLLBACK' : tag }
   }
   if (status === STATUS.failed) return undefined
+
   if (tag === 'EMPTY') return step.type === FRONT.query && mayAnswerPing(client) ? { tag } : undefined
   if (tag === 'DEALLOCATE') return deallocate(step.shape!.deallocates[0]!, client)
   if (shows === TOKEN || token !== undefined) return runForToken(step, client)
@@ -55,6 +57,7 @@ export function runLocally(step: WireStep, client: Client, last: () => string): 
   if (tag === 'SHOW') return { tag, rows: [[last()]] }
   if (tag === 'SET') return transaction.addModes(modes!) ? { tag } : undefined
   if (!context.deferBegin || status !== STATUS.idle || hasTimeLimit(client)) return undefined
+
   transaction.begin(text!, modes!)
   return { tag }
 }

@@ -78,10 +78,12 @@ export class ReplicaAnswer implements Receiver {
       steps = withSync(steps)
       steps.at(-1)!.internalQuery = { ...ownQuery(), settle: () => connection.isClosed || this.onReady() }
     }
+
     if (this.#client.transaction.canMove && request.at(-2)?.isPartial) {
       this.#more = ownQuery()
       steps = steps.toSpliced(-1, 0, Object.assign(WireStep.hidden(ONE_MORE_ROW), { internalQuery: this.#more }))
     }
+
     connection.send(steps)
   }
 

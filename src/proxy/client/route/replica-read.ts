@@ -95,6 +95,7 @@ export class ReplicaRead {
       this.#reading = reading
       this.#choose()
     }
+
     return this.#answer !== undefined
   }
 

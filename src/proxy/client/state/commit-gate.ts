@@ -50,12 +50,14 @@ export class CommitGate {
       if (!this.#isInBlock) this.write = undefined
       return !this.#isInBlock
     }
+
     if (type === BACK.commandComplete) {
       const tag = bytes.toString('latin1', at + HEADER_BYTES, at + bytes.readInt32BE(at + 1))
       if (tag === 'BEGIN' || tag === 'START TRANSACTION') this.#isInBlock = true
       // ROLLBACK TO has the tag of ROLLBACK. ReadyForQuery will tell.
       if (tag === 'COMMIT' || tag === 'PREPARE TRANSACTION') this.#isInBlock = false
     }
+
     return type === BACK.notification || (!this.#isInBlock && (type === BACK.commandComplete || type === BACK.error))
   }
 }

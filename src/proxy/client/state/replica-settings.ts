@@ -46,8 +46,10 @@ export class ReplicaSettings {
     if (unknown.length > 0) for (const entry of await queryValues(this.#connection, unknown)) this.#values.set(...entry)
     const different = all.filter(name => this.#differs(name, settings))
     if (different.length === 0) return
+
     const values = JSON.stringify(different.map(name => [name, settings.values.get(name)]))
     if (this.#refused?.values === values && now < this.#refused.until) throw this.#refused.error
+
     await this.#give(different, settings).catch(cause => {
       if (!(cause instanceof Refusal || cause instanceof OtherSettingsError)) throw cause
       const reason = cause instanceof Refusal ? `error ${cause.code}` : cause.message

@@ -58,6 +58,7 @@ export class RequestReader {
       const endsCopy = step.isCopy && this.#messages.nextType !== FRONT.copyData
       if (step.isFinal || step.type === FRONT.flush || step.type === FRONT.terminate || endsCopy || isCut) return this.#take()
     }
+
     // A server runs a statement without waiting for Sync, and sends an error at once. The client may be waiting for that.
     const isDue = this.#messages.buffered === 0 && this.#steps.some(({ type }) => type === FRONT.execute)
     return isDue || this.#steps.at(-1)?.isCopy ? this.#take() : undefined
@@ -107,6 +108,7 @@ export class RequestReader {
       default:
         if (TYPES.has(message[0]!)) return new WireStep(message)
     }
+
     throw new ProtocolError(`invalid frontend message type ${message[0]}`)
   }
 }

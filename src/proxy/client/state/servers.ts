@@ -87,6 +87,7 @@ export class Servers {
     const { connector, database, serverSettings } = this.#context
     const refusal = this.#refusals.get(node)
     if (refusal !== undefined && database.clock.now() < refusal.until) throw refusal.cause
+
     try {
       return await connector.within(signal, async limited => {
         await untilAborted(Promise.resolve(serverSettings.refresh(node)), limited)

@@ -251,16 +251,19 @@ export class SessionState {
     for (const text of this.#suspects) await this.catalog.classifier.ready(text, () => true)
     if (!this.isPortable || this.#suspects.size > 0) return false
     if (this.#isPooled) return this.loadSettings(primary, true).then(() => true)
+
     const [lost, defaults] = [this.#session!.values, this.#loginDefaults]
     this.#session = undefined
     this.earlier.clear()
     await this.loadSettings(primary, true)
     const fresh = (this.#session as Settings | undefined)?.values
     if (fresh === undefined || defaults == null || defaults !== this.#loginDefaults) return false
+
     const own = [...new Set([...this.#setNames, ...this.#readNames])]
     const differs = (name: string) => lost.has(name) && lost.get(name) !== fresh.get(name)
     const names = own.filter(name => differs(name) || (this.#overrides.has(name) && lost.get(name) != null))
     if (names.some(name => lost.get(name) === null)) return false
+
     if (names.length > 0) await primary.query(assignments(names, lost, fresh))
     this.#session = { ...this.#session!, values: lost }
     await this.loadSettings(primary)

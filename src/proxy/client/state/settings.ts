@@ -116,6 +116,7 @@ export function assignments(names: readonly string[], wanted: Values, present: V
     const hex = Buffer.from(wanted.get(name) ?? '').toString('hex')
     return `pg_catalog.set_config('${name}', pg_catalog.convert_from(pg_catalog.decode('${hex}', 'hex'), 'UTF8'), false)`
   }
+
   const others = names.filter(name => !IDENTITY.includes(name))
   const changesUser = names.includes('session_authorization')
   return [

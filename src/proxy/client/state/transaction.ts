@@ -110,10 +110,12 @@ export class Transaction {
       })
       return this.leave()
     }
+
     if (this.phase === 'deferred') await primary.query(this.#begin + (this.#hasRead ? AFTER_READS : ''))
     this.phase = 'movable'
     const next = request.find(({ type, portal }) => portal === '' || type === FRONT.query)?.type
     if (portal === undefined || next === FRONT.bind || next === FRONT.query) return
+
     this.leave()
     await primary.perform(emptied(portal))
   }

@@ -115,6 +115,7 @@ class LentClient {
       ownKeys: own => [...new Set([...Reflect.ownKeys(connection), ...Reflect.ownKeys(own)])],
       getOwnPropertyDescriptor: (own, key) => Reflect.getOwnPropertyDescriptor(own, key) ?? fieldOf(connection, key),
     }) as unknown as pg.PoolClient
+
     const outlivesConnection = () => this.#borrower?.outlivesConnection === true
     this.#events = new ClientEvents(this.client, FORWARDED, outlivesConnection, this.#own as unknown as EventEmitter)
     this.#events.listenTo(connection)
@@ -124,6 +125,7 @@ class LentClient {
         return this.client
       })
     }
+
     this.#initialKeyCount = Reflect.ownKeys(this.#own).length
   }
 
@@ -138,6 +140,7 @@ class LentClient {
     if (this.#methods === undefined) {
       for (const name of Object.keys(methods)) this.#define(name, (...args: never[]) => this.#call(name, args))
     }
+
     this.#methods = methods
     this.#borrower = borrower
     this.#isReleased = false
@@ -151,6 +154,7 @@ class LentClient {
       }
       release(error)
     })
+
     this.#events.checkedOut(borrower.notified)
     return this
   }

@@ -56,11 +56,13 @@ export class Resets {
       release(false)
       return
     }
+
     if (hasTravelled && this.#setUps.isEmpty) {
       renewClient(connection)
       release(true)
       return
     }
+
     const reset = settleWithin(this.#clock, this.#timeoutMs, () => this.#renew(lease, hasTravelled)).then(result => {
       const isReset = 'value' in result && result.value
       if (!('value' in result)) destroy(connection)

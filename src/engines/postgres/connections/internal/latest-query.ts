@@ -52,6 +52,7 @@ export function onLease<T>(
         )
       })
     })
+
   return within(clock, timeoutMs, answer, { skipsStandstill: true }).catch(error => {
     withdraw?.()
     if (inUse !== undefined) destroy(inUse.connection)

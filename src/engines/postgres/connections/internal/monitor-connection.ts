@@ -134,6 +134,7 @@ export class MonitorConnection {
   async #openNew(deadline: number, connectBy: number): Promise<Observation> {
     this.#mustRenew = false
     if (this.#isClosed) throw new Error('closed')
+
     const client = await this.#dialer.connect(connectBy)
     this.#noteLogin()
     client.on('error', () => this.#close(client))

@@ -58,6 +58,7 @@ export class PoolProbe {
     const lease = await new Promise<Lease>((resolve, reject) => {
       this.#connections.acquire((error, given) => (given === undefined ? reject(error) : resolve(given)))
     })
+
     const limit = this.#clock.setTimer(() => destroy(lease.connection), this.#timeoutMs)
     let isDone = false
     try {

@@ -99,6 +99,7 @@ export class TableLog {
       part = await this.#lines(lease, from)
       if (found.every(({ at }) => endOfLastRecord(parseLsn(at), lease.identity) <= part.to)) this.#files.learn(found)
     }
+
     const records = part.lines.flatMap(words => this.#recordsOf(words))
     // From the next part on they count in any case. If a file was renamed, that part or a later one tells.
     this.#files.learn(found)

@@ -106,11 +106,13 @@ export function parseTimelineHistory(text: string): readonly Ancestor[] {
     }
     ancestors.push({ timeline, includedUpTo, exact: true })
   }
+
   let limit: bigint | undefined
   const capped = ancestors.reverse().map(ancestor => {
     if (limit === undefined || ancestor.includedUpTo < limit) limit = ancestor.includedUpTo
     return { ...ancestor, includedUpTo: limit }
   })
+
   return capped.reverse()
 }
 

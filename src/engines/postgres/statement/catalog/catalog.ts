@@ -164,6 +164,7 @@ export class Catalog {
         valueIn(bySchema, schema, () => []),
       )
     }
+
     const ways = valueIn(facts.waysToCode, name, () => new Set())
     if (body != null && kind !== 'scope-target') ways.add(kind)
     else if (/^(type|scope-(target|action|child))$/.test(kind)) ways.add(`${kind} ${obstacle} ${uses}`)

@@ -140,6 +140,7 @@ function codeOf(source: string): Code {
     const obstacles = new Set([/dblink/i.test(source) ? REMOTE : UNREAD])
     return { obstacles, keys: new Set(), session: { use: ANY_USE, keys: new Set() } }
   }
+
   const code: Code = { obstacles: new Set(), keys: new Set(), session: sourceUse(all) }
   all.forEach((token, at) => {
     // An identifier that is written with character codes may be any name.
@@ -154,5 +155,6 @@ function codeOf(source: string): Code {
     if (all[at + 1] === '(' || (isSelected && /^[)$]/.test(all[at - 2] ?? ''))) code.keys.add(`call ${name}`)
     else if (isSelected) code.keys.add(`attribute ${name}`)
   })
+
   return code
 }

@@ -88,6 +88,7 @@ class Walk {
         this.#keys.add(`target ${table}`).add(`word ${table}`)
       return []
     }
+
     if (way === 'target' && !names.written.has(name)) this.#add(ANY_USE)
     if (way === 'word' && this.#mayLock) this.#keys.add(`lock ${name}`)
     if ((way === 'call' || way === 'field') && RUNS_UNSEEN_SQL.test(name)) this.#add(ANY_USE)
@@ -108,6 +109,7 @@ class Walk {
       this.addNames(used)
     }
     if (!body) return
+
     const { use, keys } = effects.useIn(body)
     this.#add(use)
     for (const key of keys) this.#keys.add(key)

@@ -17,15 +17,18 @@ const isCode: Objection = entry => (entry.isCode ? 'is code of the application' 
 export function reachesCode(statement: Statement, catalog: Catalog): boolean {
   const { kind, hasNames, targets } = statement
   if (kind === 'begin' || kind === 'end') return false
+
   const reaches = (each: Statement) => {
     const { obstacle, unknown } = new Inspection(each, catalog, isCode).inspect()
     return each.leavesState || obstacle !== undefined || unknown !== undefined
   }
+
   if (!hasNames || reaches(statement)) return true
   const { scopes } = catalog
   const hasRelations = statement.relations.length > 0 || targets.length > 0
   // Casts that no text shows.
   if (scopes.obstacle !== undefined && hasRelations) return true
+
   const tables = new Set([...changedBy(targets, catalog)].flatMap(name => scopes.family(name)))
   return [...tables].some(name => {
     const { obstacle, uses } = scopes.target(name)

@@ -63,6 +63,7 @@ export function sourceUse(tokens: readonly string[]): SourceUse {
     const writes = word === 'update' || /^(insert into|merge into|delete from)$/.test(`${before} ${word}`)
     if (writes) for (const table of tableAt(tokens, at + 1)) keys.add(`write ${table}`)
   })
+
   return { use, keys }
 }
 

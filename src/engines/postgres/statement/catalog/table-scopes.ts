@@ -218,10 +218,12 @@ export function changedBy(targets: readonly Target[], { scopes }: Catalog): Iter
     onlyInserted.delete(name)
     onlyInserted.set(name, inserts)
   }
+
   for (const { name, inserts } of targets) add(name, inserts)
   for (const [name, inserts] of onlyInserted) {
     if (inserts) continue
     for (const member of scopes.family(name)) for (const referencing of scopes.actions(member)) add(referencing, false)
   }
+
   return onlyInserted.keys()
 }

@@ -12,6 +12,7 @@ export function valueTypes(statement: Statement, catalog: Catalog): ReadonlySet<
   const types = new Set<string>()
   const seen = new Set<CatalogEntry>()
   const pending = [statement]
+
   const follow = (entries: readonly CatalogEntry[]) => {
     for (const entry of entries) {
       if (seen.has(entry)) continue
@@ -20,10 +21,12 @@ export function valueTypes(statement: Statement, catalog: Catalog): ReadonlySet<
       for (const sql of entry.uses) pending.push(catalog.analysed(sql))
     }
   }
+
   const typeOf = (name: Name) => {
     types.add(name.name)
     follow(catalog.find('type', name))
   }
+
   for (let next = pending.pop(); next !== undefined; next = pending.pop()) {
     const written = [...next.attributes, ...next.fields].map(name => ({ schema: undefined, name, args: 1 }))
     for (const name of [...next.functions, ...written]) {
@@ -39,5 +42,6 @@ export function valueTypes(statement: Statement, catalog: Catalog): ReadonlySet<
       typeOf(name)
     }
   }
+
   return types
 }

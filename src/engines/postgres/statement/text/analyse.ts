@@ -121,6 +121,7 @@ export function unknownStatement(reason: string, hint?: 'primary' | 'replica'): 
     onlySetsLocally: false,
     ownUse: ANY_USE,
   }
+
   const redefining = { leavesState: true, changesReading: true, showsSettings: false, prepared: undefined, hasBackslash: true }
   return { kind: 'unknown', reason, ...redefining, transactionAfter: 'unchanged', ...nothing, hint, ...NO_NAMES, targets: [] }
 }

@@ -133,6 +133,7 @@ export class NameCollector {
       for (const part of parts.slice(1)) this.attributes.add(part)
       if (parts.length === 2) this.#selected.push(parts)
     }
+
     if (node.indirection !== undefined) for (const part of strings(node.indirection)) this.#noteField(part)
     if (isFields(node.RangeFunction)) this.#scalars.push(node.RangeFunction)
     if (node.ParamRef !== undefined) this.hasParameters = true
@@ -186,15 +187,18 @@ export class NameCollector {
       call.funcname,
       list(call.args).length + list(call.agg_order).length * Number(call.agg_within_group === true),
     )
+
     if (name === 'set_config') {
       const [setting, , isLocal] = argumentsOf(call.args, ['setting_name', 'new_value', 'is_local'])
       this.#noteSetting(constant(setting, 'sval'))
       if (constant(isLocal, 'boolval') !== true) this.leavesState = true
     }
+
     if (name === 'current_setting') {
       const [setting] = argumentsOf(call.args, ['setting_name'])
       this.showsSettings ||= !String(constant(setting, 'sval') ?? '').includes('.')
     }
+
     if (STATEFUL.has(name)) this.leavesState = true
   }
 

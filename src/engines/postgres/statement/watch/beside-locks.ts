@@ -59,5 +59,6 @@ export async function addBesideLocks(
       if (free.size < names.size) parts.push(free)
     }
   }
+
   return refusal
 }

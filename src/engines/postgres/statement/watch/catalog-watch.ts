@@ -173,6 +173,7 @@ export class CatalogWatch {
     const check = { at: this.#options.clock.now(), changes: this.#changes, size: catalog.names.size }
     this.#queriedAt = check.at
     if (source === undefined || catalog.names.size === 0) return
+
     if (!known.isOutdated) {
       const confirm = this.#confirmation(known, source)
       const matches = await this.#checks.run(known, source, known.changesSeen !== check.changes, this.#countsForMs, confirm)
@@ -181,6 +182,7 @@ export class CatalogWatch {
       known.checked = check
       known.isPrimarys = source.node.role === 'primary'
     }
+
     if (known.isOutdated) this.#schedule()
   }
 
@@ -213,6 +215,7 @@ export class CatalogWatch {
     const sources = this.#sources()
     const from = sources[this.#refusals % sources.length]
     if (this.#learning !== undefined || from === undefined) return this.#learning?.done ?? Promise.resolve()
+
     const { clock } = this.#options
     const begunAt = clock.now()
     this.#learningSince = begunAt
@@ -250,6 +253,7 @@ export class CatalogWatch {
       known.checked = { at: this.#options.clock.now(), changes: this.#changes, size: 0 }
       known.isPrimarys = isPrimary
     }
+
     // What a replica says counts only after a check.
     if (known.isAllChecked || !isPrimary) known.changesBeforeUnchecked = isPrimary ? this.#changes : -1
     const hadObstacle = old.catalog.obstacle !== undefined
@@ -266,6 +270,7 @@ export class CatalogWatch {
       this.#options.log.warn(
         `every read runs on the primary, because the function ${obstacle}. Declare it STABLE if it qualifies`,
       )
+
     if (refusal !== undefined) throw refusal
   }
 

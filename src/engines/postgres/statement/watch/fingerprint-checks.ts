@@ -74,6 +74,7 @@ export class FingerprintChecks {
         if (codeOf(error) !== QUERY_CANCELED) throw error
       }
     }
+
     const queriedAt = this.#clock.now()
     try {
       return await source.queryMany(query => query<FingerprintRow>(LONG_CHECK_SETTINGS + select), LONG_CHECK_MS, {

@@ -35,11 +35,13 @@ export async function lookUp(
     await inSlices(collecting(further, found, requested, catalog))
     names = further.without(requested).without(catalog.names)
   }
+
   const { libraries } = catalog.effects
   for (const { library } of rows) {
     if (library == null || isPlainLibrary(library) || libraries.has(library)) continue
     libraries.set(library, await settingsOfLibrary(library, query))
   }
+
   await inSlices(catalog.adding(requested, rows))
   return fingerprints
 }
