@@ -13,6 +13,7 @@ import { redisTokenStore } from '../../src/stores/redis/index.js'
 import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.js'
 import { compiledTree } from '../support/compiled-tree.js'
 import { SECRET, withPort } from '../support/database.js'
+import { freezableClock } from '../support/freezable-clock.js'
 import { describeEachFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
 import { type RedisServer, redisMissing, startRedis } from '../support/redis-server.js'
 import { tcpProxy } from '../support/tcp-proxy.js'
@@ -48,13 +49,13 @@ function describeOutages(engine: 'postgres' | 'mysql', start: () => Promise<Clus
     return { nodes: cluster.nodes.map(name => ({ name, url: urlOf(name) })), secret: SECRET, pollTimeoutMs: PATIENCE.timeout }
   }
 
-  async function openReader(username?: string) {
+  async function openReader(username?: string, options = {}) {
     const client = new Redis(redis.url)
     const log: string[] = []
     const logger = { warn: (line: string) => log.push(line), info: (line: string) => log.push(line) }
     // A lookup that a busy machine delays must not pass for an outage.
     const store = redisTokenStore({ client, timeoutMs: PATIENCE.timeout })
-    const config = { ...configFor(username), store, storeTimeoutMs: PATIENCE.timeout, logger }
+    const config = { ...configFor(username), store, storeTimeoutMs: PATIENCE.timeout, logger, ...options }
     const db = await (engine === 'postgres' ? postgres.tidemark({ ...config, waitForCatalog: true }) : mysql.tidemark(config))
     onTestFinished(() => db.close().then(() => client.disconnect()))
 
@@ -159,6 +160,31 @@ function describeOutages(engine: 'postgres' | 'mysql', start: () => Promise<Clus
 
       const rowOfTerm = 'SELECT ends > 0 AS isMarked FROM tidemark_store_mark WHERE LENGTH(reign) = 16'
       await expect.poll(() => cluster.query('primary', rowOfTerm), PATIENCE).toEqual([{ isMarked }])
+    })
+
+    test('a process that may only read the table does not try to claim a missing row at each lookup', async () => {
+      const creator = await openReader()
+      await creator.trusts('bob')
+      await expect.poll(() => cluster.query('primary', 'SELECT id FROM tidemark_store_mark'), PATIENCE).toHaveLength(1)
+      await creator.db.close()
+
+      const setUp = ['CREATE USER viewer', 'GRANT SELECT, REPLICATION CLIENT ON *.* TO viewer', 'DELETE FROM tidemark_store_mark']
+      for (const sql of setUp) await cluster.query('primary', sql)
+      await cluster.resume(REPLICA)
+      await cluster.caughtUp()
+      const countUpdates = async () => Number((await cluster.query('primary', "SHOW GLOBAL STATUS LIKE 'Com_update'"))[0]!.Value)
+
+      const clock = freezableClock()
+      const { read, trusts } = await openReader('viewer', { clock })
+      await expect.poll(() => read('bob', 0).then(() => trusts('bob')), PATIENCE).toBe(true)
+      const before = await countUpdates()
+
+      for (let lookup = 0; lookup < 4; lookup++) {
+        clock.freeze(2_000)
+        await expect.poll(() => trusts('bob'), PATIENCE).toBe(true)
+      }
+      // The pause after a refusal may end once on a slow machine.
+      expect((await countUpdates()) - before).toBeLessThanOrEqual(1)
     })
   }
 

@@ -53,22 +53,13 @@ const SETUP: TableSetUp = {
 
 export function markTable(query: PrimaryQuery): MarkTable {
   const run = withTable(query, SETUP)
-
-  async function read(): ReturnType<PrimaryQuery> {
-    const found = await run(READ, [REIGN])
-    if (found.rows.length > 0) return found
-
-    // If this process may only read, the row stays missing, which is safe. An error would make it ignore all marks.
-    await query(CLAIM, [REIGN]).catch(() => {})
-    return await run(READ, [REIGN])
-  }
-
   return {
     name: NAME,
     advice: SETUP.advice,
     checkPrivileges: () => run(`EXPLAIN ${SET}`, ['', REIGN]),
     set: writer => run(SET, [writer, REIGN]),
-    read,
+    read: () => run(READ, [REIGN]),
+    claim: () => run(CLAIM, [REIGN]),
     saveFloor: (version, floor) => run(SAVE_FLOOR, [floor, BigInt(version), REIGN]),
   }
 }

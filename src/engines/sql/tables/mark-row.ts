@@ -24,6 +24,8 @@ export interface MarkTable {
   set(writer: string): Promise<unknown>
   /** Resolves to at most one row, with the columns `version`, `is_over` (0 or 1), `writer` and `floor_position`. */
   read(): ReturnType<PrimaryQuery>
+  /** Makes the row of {@link advice} visible to `read`, if the engine needs that. */
+  readonly claim?: () => Promise<unknown>
   saveFloor(version: string, floor: string): Promise<unknown>
 }
 
@@ -43,11 +45,22 @@ export function markRow(table: MarkTable, clock: Clock, log: OperatorLog): MarkR
     }
   }
 
+  const read = () => ifAllowed('read', async () => (await table.read()).rows.map(markOf)[0])
+
+  async function readOrClaim(): ReturnType<MarkRow['read']> {
+    const found = await read()
+    if (found !== undefined || table.claim === undefined) return found
+
+    // If this process may only read, the row stays missing, which is safe. `UNAVAILABLE` would make it ignore a lost mark.
+    const answer = await ifAllowed('write', table.claim)
+    return answer === UNAVAILABLE ? undefined : await read()
+  }
+
   return {
     processName: `process ${process.pid} on ${hostname()}`,
     prepare: () => ifAllowed('write', () => table.checkPrivileges()),
     set: writer => ifAllowed('write', () => table.set(writer).then(() => undefined)),
-    read: () => ifAllowed('read', async () => (await table.read()).rows.map(markOf)[0]),
+    read: readOrClaim,
     saveFloor: (version, floor) => ifAllowed('write', () => table.saveFloor(version, formatFloor(floor))),
   }
 }
