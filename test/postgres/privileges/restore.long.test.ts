@@ -1,4 +1,4 @@
-/** A database in which `tidemark grants` has run can be dumped and restored, in each way that docs/reference/environments.md names. */
+/** A database in which `tidemark grants` has run can be dumped and restored, in each way that docs/reference/procedures.md names. */
 import { execFile } from 'node:child_process'
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
