@@ -7,6 +7,8 @@ const cluster = await startCluster({ replicas: 1 })
 const tables = [
   'create table photos (id int generated always as identity primary key, author text not null, caption text not null)',
   'create table authors (name text primary key, motto text)',
+  'create table visits (seen_at timestamptz)',
+  'create table orders (id serial primary key, item text, paid boolean not null default false)',
   "create table editors as select text 'ada' as name",
   // The table for the logins of express-session.ts.
   ...readFileSync(new URL('table.sql', import.meta.resolve('connect-pg-simple')), 'utf8')

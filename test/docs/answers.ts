@@ -14,6 +14,9 @@ import { runGuide } from './two-pools/guide.js'
 /** A limit that the paused replica's lag never reaches. */
 const LONG_MS = 600_000
 
+/** The ladder in the program of degraded-pages.md, and the import of its rungs. */
+const LADDER = /^import .*'tidemark'|^const ladder[^\]]*\]/gm
+
 async function openApplication(servers: Servers, changes = {}) {
   const db = await runGuide<Tidemark>(servers, 'one pool for all replicas', { changes, result: 'db' })
   const query = (text: string) => DRIVERS[servers.engine].query(db.pool, text)
@@ -124,8 +127,9 @@ export function testAnswers(servers: Servers): void {
 
     function freshnessWithout(...rungs: string[]) {
       const leftOut = Object.fromEntries(rungs.map(rung => [`${rung}({`, '//']))
-      const changes = { ...leftOut, "db.pool.query('SELECT * FROM photos')": 'load()', '5_000': `${LONG_MS}` }
-      const page = () => runGuide(servers, 'notReady()', { names: { db, load }, changes, result: 'db.currentSession.freshness' })
+      const changes = { ...leftOut, '5_000': `${LONG_MS}` }
+      const result = 'db.withOptions({ ladder }, load).then(() => db.currentSession.freshness)'
+      const page = () => runGuide(servers, 'notReady()', { names: { db, load }, only: LADDER, changes, result })
       return db.session().run(() => save().then(page))
     }
 

@@ -1,4 +1,4 @@
-/** Applies each pattern's diff in docs/advanced/strategies.md to the README's program, and runs the result. */
+/** Runs the README's program with each pattern's diff in docs/advanced/strategies.md, and the servers that open the other guides. */
 import { spawn } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -11,7 +11,6 @@ import { PROJECT } from './compiled-blocks.js'
 
 const README = readFileSync(join(PROJECT, 'README.md'), 'utf8')
 const STRATEGIES = readFileSync(join(PROJECT, 'docs/advanced/strategies.md'), 'utf8')
-const PROGRAM = /```js no-run\n(.*?)```/s.exec(README)![1]!
 const PHOTO = { author: 'ada', caption: 'low tide' }
 
 /** Longer than the default timeout of a write policy. */
@@ -22,6 +21,7 @@ let cluster: Cluster
 beforeAll(async () => {
   cluster = await startCluster({ replicas: 2 })
   await cluster.query('primary', 'create table photos (author text, caption text)')
+  await cluster.query('primary', 'create table visits (seen_at timestamptz); create table orders (id int, paid boolean)')
 })
 afterAll(() => cluster?.close())
 
@@ -32,12 +32,16 @@ beforeEach(async () => {
   await cluster.caughtUp()
 })
 
+function programOf(page: string): string {
+  return /```js no-run\n(.*?)```/s.exec(readFileSync(join(PROJECT, page), 'utf8'))![1]!
+}
+
 /** The README's program, with the diff under the pattern's heading. */
 function programWith(pattern: string): string {
   const section = STRATEGIES.split('\n## ').find(each => each.startsWith(pattern))!
   const diff = /```diff\n(.*?)```/s.exec(section)![1]!
 
-  let program = PROGRAM
+  let program = programOf('README.md')
   for (const hunk of diff.split('@@\n')) {
     const before = hunk.replaceAll(/^\+.*\n|^./gm, '')
     const after = hunk.replaceAll(/^-.*\n|^./gm, '')
@@ -47,9 +51,8 @@ function programWith(pattern: string): string {
   return program
 }
 
-/** Starts the pattern's program, and opens its first page in a client with a cookie jar. */
-async function start(pattern: string, replicas = ['replica-1']) {
-  const program = programWith(pattern)
+/** Starts a program, and opens its first page in a client with a cookie jar. */
+async function start(program: string, { replicas = ['replica-1'], firstPage = '/' } = {}) {
   const env = {
     PORT: String(await freePort()),
     PRIMARY_URL: cluster.url('primary'),
@@ -59,7 +62,7 @@ async function start(pattern: string, replicas = ['replica-1']) {
   const child = spawn(process.execPath, ['--input-type=module', '--eval', program], { cwd: PROJECT, env, stdio: 'ignore' })
   onTestFinished(() => void child.kill())
 
-  const url = `http://127.0.0.1:${env.PORT}/`
+  const url = `http://127.0.0.1:${env.PORT}${firstPage}`
   const jar = new CookieJar()
   async function send(method: string): Promise<Response> {
     const response = await fetch(url, { method, redirect: 'manual', headers: { cookie: await jar.getCookieString(url) } })
@@ -73,7 +76,7 @@ async function start(pattern: string, replicas = ['replica-1']) {
 }
 
 test('Sticky reads: the author sees a photo that the replica lacks', async () => {
-  const { post, photos } = await start('Sticky reads')
+  const { post, photos } = await start(programWith('Sticky reads'))
   await cluster.pause('replica-1')
 
   expect(await post()).toBe(303)
@@ -81,7 +84,7 @@ test('Sticky reads: the author sees a photo that the replica lacks', async () =>
 })
 
 test('Quorums: everybody sees a write on three servers, and a write fails without a majority', async () => {
-  const { post, url } = await start('Quorums', [...cluster.replicas])
+  const { post, url } = await start(programWith('Quorums'), { replicas: [...cluster.replicas] })
   await cluster.pause('replica-1')
 
   // As the manual says, a write also fails while a busy machine delays the majority for over a second.
@@ -93,7 +96,7 @@ test('Quorums: everybody sees a write on three servers, and a write fails withou
 })
 
 test("Quorums: everybody sees a write on the README's two servers, at the lag that the page names", async () => {
-  const { post, url } = await start('Quorums')
+  const { post, url } = await start(programWith('Quorums'))
   await cluster.lag('replica-1', Number(/cluster\.mjs (\d+)/.exec(STRATEGIES)![1]))
 
   await expect.poll(post).toBe(303)
@@ -102,7 +105,7 @@ test("Quorums: everybody sees a write on the README's two servers, at the lag th
 
 test('Session cache: the next page comes from memory', async () => {
   expect(/^\$ curl.*/m.exec(README)![0], "the README's first request keeps its cookies too").toContain('-c jar')
-  const { post, send } = await start('Session cache')
+  const { post, send } = await start(programWith('Session cache'))
   await cluster.pause('replica-1')
 
   expect(await post()).toBe(303)
@@ -111,9 +114,67 @@ test('Session cache: the next page comes from memory', async () => {
 })
 
 test('Write policies: the lagging replica has the photo when the POST returns', async () => {
-  const { post } = await start('Write policies')
+  const { post } = await start(programWith('Write policies'))
   await cluster.lag('replica-1', LAG_MS)
 
   expect(await post()).toBe(303)
   expect(await cluster.query('replica-1', 'select * from photos')).toEqual([PHOTO])
+})
+
+/** Saves a photo that only a read on the primary shows. */
+async function hidePhotoFromReplica(): Promise<void> {
+  await cluster.pause('replica-1')
+  await cluster.query('primary', "insert into photos values ('ada', 'low tide')")
+}
+
+/** The page, as a visitor without a token gets it. */
+const visit = async (url: string) => (await fetch(url)).json()
+
+test('Frameworks: only the author sees a photo that the replica lacks', async () => {
+  const { post, photos, url } = await start(programOf('docs/recipes/http.md'))
+  await cluster.pause('replica-1')
+
+  expect(await post()).toBe(303)
+  await expect.poll(() => visit(url)).toEqual([])
+  expect(await photos()).toEqual([PHOTO])
+})
+
+test('Transactions: the replica serves a read-only one', async () => {
+  const { url } = await start(programOf('docs/recipes/pool.md'))
+  await hidePhotoFromReplica()
+
+  await expect.poll(() => visit(url)).toEqual([])
+})
+
+test('Writes that nobody reads back: the replica serves the read after one', async () => {
+  const { url } = await start(programOf('docs/advanced/unread-writes.md'))
+  await hidePhotoFromReplica()
+
+  await expect.poll(() => visit(url)).toEqual([])
+  expect(await cluster.query('primary', 'select * from visits')).not.toEqual([])
+})
+
+test('Webhooks: the buyer sees a payment that the replica lacks', async () => {
+  const withControl = programOf('docs/recipes/jobs.md').replace("'/checkout/return/:id'", "[$&, '/without-latest/:id']")
+  const { url } = await start(withControl, { firstPage: '/checkout/return/1' })
+  await cluster.pause('replica-1')
+  await cluster.query('primary', 'insert into orders values (1, false)')
+
+  expect((await fetch(new URL('/webhooks/paid/1', url), { method: 'POST' })).status).toBe(204)
+  await expect.poll(() => visit(new URL('/without-latest/1', url).href)).toEqual([])
+  expect(await visit(url)).toEqual([{ paid: true }])
+})
+
+test('Degraded pages: without primary() and stale(), the author gets a 503', async () => {
+  const { post, send } = await start(programOf('docs/advanced/degraded-pages.md').replaceAll(/^ +(primary|stale)\(.*/gm, ''))
+  await cluster.pause('replica-1')
+
+  expect(await post()).toBe(303)
+  await expect.poll(() => send('GET').then(page => [page.status, page.headers.has('Retry-After')])).toEqual([503, true])
+})
+
+test('Observability: the metrics count a read', async () => {
+  const { url } = await start(programOf('docs/operation/observability.md'))
+
+  expect(await (await fetch(new URL('/metrics', url))).text()).toMatch(/^tidemark_reads_total\{.*\} [1-9]/m)
 })

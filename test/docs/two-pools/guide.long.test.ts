@@ -31,6 +31,9 @@ interface Shop {
   write(): PromiseLike<unknown>
 }
 
+/** The lines of the webhook's program that give its routes `latest`. */
+const LATEST_ROUTES = /^import .*'tidemark\/express'|^app\.use\(.*/gm
+
 const swapPools = (servers: Servers) =>
   runGuide<{ db: Tidemark; writePool: unknown; readPool: unknown }>(servers, 'one pool for all replicas', {
     result: '{ db, writePool, readPool }',
@@ -201,7 +204,7 @@ describeEachEngine(
       const shop = await withPools(servers)
       const app = express()
       await runGuide(servers, 'READ_YOUR_WRITES', { names: { app, db: shop.db, process: { env: {} } }, result: 'undefined' })
-      await runGuide(servers, "'/webhooks'", { names: { app, db: shop.db }, result: 'undefined' })
+      await runGuide(servers, "'/webhooks'", { names: { app, db: shop.db }, only: LATEST_ROUTES, result: 'undefined' })
       app.use(async (_, res) => res.json(await shop.read()))
 
       const url = await listen(app)
@@ -215,7 +218,7 @@ describeEachEngine(
       const shop = await withPools(servers)
       const app = express()
       await runGuide(servers, 'READ_YOUR_WRITES', { names: { app, db: shop.db, process: { env: {} } }, result: 'undefined' })
-      await runGuide(servers, "'/webhooks'", { names: { app, db: shop.db }, result: 'undefined' })
+      await runGuide(servers, "'/webhooks'", { names: { app, db: shop.db }, only: LATEST_ROUTES, result: 'undefined' })
       app.get('/checkout/return', (_, res) => shop.read().then(() => res.redirect(303, '/plan')))
       app.get('/plan', async (_, res) => res.json(await shop.read()))
       const buyer = new Browser(await listen(app))

@@ -53,6 +53,8 @@ export const PATIENT = {
 interface Run {
   /** The variables that the code expects, besides the addresses and the secret. */
   readonly names?: object
+  /** Selects the parts of a whole program to run. Default: all of the code. */
+  readonly only?: RegExp
   /** Texts to replace in the code. */
   readonly changes?: Readonly<Record<string, string>>
   /** The expression to return after the code. Default: the code is that expression. */
@@ -62,19 +64,20 @@ interface Run {
 /** The block, or else the code span, that contains `part`. */
 export function codeWith(part: string): string {
   const blocks = PAGES.flatMap(page => readDocument(page).blocks).map(({ code }) => code)
-  const spans = PAGES.flatMap(page => readFileSync(page, 'utf8').match(/(?<=\| `)[^`]+/g) ?? [])
+  const spans = PAGES.flatMap(page => readFileSync(page, 'utf8').match(/(?<= `)[^`]+/g) ?? [])
   const code = [...blocks, ...spans].find(each => each.includes(part))
   if (code === undefined) throw new Error(`the guide has no code with ${part}`)
   return code
 }
 
 /** Runs the guide's code that contains `part`. */
-export function runGuide<T>(servers: Servers, part: string, { names, changes = {}, result }: Run): Promise<T> {
+export function runGuide<T>(servers: Servers, part: string, { names, only, changes = {}, result }: Run): Promise<T> {
   const { cluster, engine } = servers
   const modules = modulesFor(engine)
   const scope = { primary: cluster.url('primary'), replicas: [cluster.url(REPLICA)], secret: SECRET, modules, ...names }
 
   let code = codeWith(part)
+  if (only !== undefined) code = code.match(only)!.join('\n')
   for (const [text, by] of Object.entries(changes)) code = code.replaceAll(text, () => by)
   code = asFunctionBody(code)
 
