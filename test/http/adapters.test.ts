@@ -1,6 +1,8 @@
 /** What differs between the adapters: how they are mounted, and whom they ask. */
-import { createServer, type Server } from 'node:http'
+import { AsyncLocalStorage } from 'node:async_hooks'
+import { Agent, createServer, get, type IncomingMessage, type Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
+import { text } from 'node:stream/consumers'
 import { getRequestListener } from '@hono/node-server'
 import express from 'express'
 import Fastify from 'fastify'
@@ -264,4 +266,20 @@ test('sessionOf() explains the problem if the middleware has not seen the reques
     res.end('told')
   })
   expect((await send(await listen(createServer(app)), 'GET', '/')).body).toBe('told')
+})
+
+test("a tenant that a handler sets by enterWith() does not reach the connection's next request", async () => {
+  const tenant = new AsyncLocalStorage<unknown>()
+  const sockets = new Set<unknown>()
+  const app = express().use(onExpress.readYourWrites(new TestDatabase()), (req, res) => {
+    sockets.add(req.socket)
+    if (req.query.tenant) tenant.enterWith(req.query.tenant)
+    res.end(tenant.getStore() ?? 'none')
+  })
+  const origin = await listen(createServer(app))
+  const agent = new Agent({ keepAlive: true, maxSockets: 1 })
+  const visit = (path: string) => new Promise<IncomingMessage>(resolve => get(origin + path, { agent }, resolve)).then(text)
+
+  expect(await Promise.all(['/', '/?tenant=acme', '/'].map(visit))).toEqual(['none', 'acme', 'none'])
+  expect(sockets.size).toBe(1)
 })

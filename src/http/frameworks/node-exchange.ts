@@ -95,8 +95,9 @@ export function openThenContinue<S extends HttpSession>(open: () => S | Promise<
     return
   }
 
-  if (opened instanceof Promise) opened.then(session => session.run(next), next)
-  else opened.run(next)
+  // The promise gives the request an async context of its own. On Node 20, a handler's `enterWith` would otherwise change the
+  // connection's, and its tenant would reach the next request there.
+  Promise.resolve(opened).then(session => session.run(next), next)
 }
 
 /**
