@@ -5,6 +5,7 @@ const rule = (name: string) => ['test/orm/readers/readers.long.test.ts', `reader
 const REFUSAL = rule('Knex a reader is refused by name if its reads would change when they move, and all keep their pools')
 const SEVERAL = rule('TypeORM each of several readers supplies a replica, its pool size and its hooks')
 const ENUMS = rule('one ORM Sequelize parses arrays of enums that are created after attach(), on every server')
+const SILENT_PRIMARY = rule("one ORM Sequelize's first read gets its types from a replica while the primary is silent")
 
 export const READERS_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/orm/knex/extend-client.ts', [
@@ -24,7 +25,8 @@ export const READERS_MUTANTS: readonly SourceMutant[] = [
     ['primary-gets-readers-hooks', "if (sideOfNode(node) === 'primary') return this.#writer", '', SEVERAL],
   ]),
   ...mutantsOf('src/orm/sequelize/type-ids.ts', [
-    ['type-ids-only-from-attach', 'serverForTypes(attachment.nodes)', 'serverForTypes([])', ENUMS],
+    ['type-ids-only-from-attach', 'serversForTypes(attachment.nodes)', 'serversForTypes([])', ENUMS],
+    ['type-ids-only-from-primary', 'const node of nodes', 'const node of nodes.slice(0, 1)', SILENT_PRIMARY],
     ['type-ids-not-shared', '{ oidParserMap } of managers', '{ oidParserMap } of [manager]', ENUMS],
   ]),
   ...mutantsOf('src/orm/attach/open-attachments.ts', [

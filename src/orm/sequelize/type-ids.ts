@@ -5,6 +5,8 @@
  * run its migrations after that.
  */
 import type { Lease } from '../../core/execution/engine.js'
+import { systemClock } from '../../core/support/clock.js'
+import { settleWithin } from '../../core/support/settle-within.js'
 import type { Attachment } from '../attach/attachment.js'
 import { onNode } from '../attach/on-node.js'
 import type { AttachedNode, Connection } from '../attach/orm-engine.js'
@@ -12,6 +14,8 @@ import { wrapMethod } from '../attach/wrap-method.js'
 import { type PostgresManager, primaryPoolOf } from './internals.js'
 
 const MAX_WAIT_MS = 5_000
+/** How long a server has to answer before the next one is asked too. */
+const HEAD_START_MS = 500
 const MAX_ATTEMPTS = 3
 const NOT_LOADED =
   'Sequelize could not reload its type ids, so it may return a type that was created after attach() as text. Run migrations before attach()'
@@ -39,11 +43,11 @@ export function loadTypeIdsAtFirstQuery(manager: PostgresManager, attachment: At
   let loading: Promise<void> | undefined
 
   async function load(): Promise<void> {
-    const node = serverForTypes(attachment.nodes)
-    if (node === undefined) return
+    const nodes = serversForTypes(attachment.nodes)
+    if (nodes.length === 0) return
 
     attempts++
-    const isLoaded = await onNode(node, waitMs, refresh)
+    const isLoaded = await loadFromAny(nodes, node => onNode(node, waitMs, refresh))
     if (!isLoaded && attempts < MAX_ATTEMPTS) return
 
     attachment.beforeCheckout = undefined
@@ -58,6 +62,20 @@ export function loadTypeIdsAtFirstQuery(manager: PostgresManager, attachment: At
   }
 }
 
+/**
+ * Resolves to whether a server has supplied the ids. A silent primary, or its full pooler, must not hold up reads that a replica
+ * can serve. A slower server's load goes on, and adds the ids that the faster one lacked.
+ */
+async function loadFromAny(nodes: readonly AttachedNode[], load: (node: AttachedNode) => Promise<unknown>): Promise<boolean> {
+  const loads: Promise<unknown>[] = []
+  for (const node of nodes) {
+    loads.push(load(node).then(isLoaded => isLoaded || Promise.reject(new Error(NOT_LOADED))))
+    if ('value' in (await settleWithin(systemClock, HEAD_START_MS, () => Promise.any(loads)))) return true
+  }
+
+  return Promise.any(loads).then(Boolean, () => false)
+}
+
 /** A refresh alone would replace the parsers that the application has set since `attach()`. */
 async function addNewTypes(manager: PostgresManager, connection: Connection): Promise<void> {
   const earlier = [...manager.oidParserMap]
@@ -66,7 +84,8 @@ async function addNewTypes(manager: PostgresManager, connection: Connection): Pr
 }
 
 /** Prefers the primary, because a replica may lack the migration. Skips a full pool, whose clients may be waiting for this query. */
-function serverForTypes(nodes: readonly AttachedNode[]): AttachedNode | undefined {
+function serversForTypes(nodes: readonly AttachedNode[]): AttachedNode[] {
   const available = nodes.filter(({ node }) => node.usable && (node.freeConnections?.() ?? 0) > 0)
-  return available.find(({ node }) => node.role === 'primary') ?? available[0]
+  const isPrimary = ({ node }: AttachedNode) => node.role === 'primary'
+  return [...available.filter(isPrimary), ...available.filter(each => !isPrimary(each))]
 }

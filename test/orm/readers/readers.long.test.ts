@@ -463,6 +463,25 @@ describeRule('readers', { replicas: 2, except, schema }, servers => {
           .createTable('late', { roles: DataTypes.ARRAY(DataTypes.ENUM('admin')) })
         await expectArray('enum_late_roles', REPLICA, reader.query)
       })
+
+      test("Sequelize's first read gets its types from a replica while the primary is silent", async () => {
+        const { cluster } = servers
+        const [writer, reader] = [await sequelize('primary'), await sequelize(REPLICA)]
+        await writer.attach(options([reader]))
+        await cluster.resume(REPLICA)
+        onTestFinished(() => cluster.pause(REPLICA))
+        await cluster.query('primary', "CREATE TYPE mood AS ENUM ('calm')")
+        await cluster.caughtUp(REPLICA)
+
+        // The silence ends after the checkout, because a new statement may need the primary's catalog.
+        const thaw = () => cluster.thaw('primary')
+        const orm = reader.orm as Sequelize
+        orm.addHook('beforeQuery', thaw)
+        onTestFinished(thaw)
+        await cluster.freeze('primary')
+
+        expect(await reader.query("SELECT '{calm}'::mood[] AS moods")).toEqual([{ moods: ['calm'] }])
+      })
     }
 
     // This ends the cluster's primary, so it comes last.
