@@ -5,6 +5,8 @@
  *
  * **Why that is safe.** Every write that was acknowledged before the query is in the primary's log when the
  * primary answers. A replica that has reached the answered position shows the write. So a replica may serve the read.
+ * An in-doubt commit is settled only by a query that began after it. The session also records which timeline received that
+ * COMMIT, so that an older primary cannot settle it.
  *
  * **What it costs.** One position query for all sessions that come together. A session that comes while a query is under
  * way shares the next one (see `Monitor.poll`). If the primary does not answer, the session stays uncertain, and only

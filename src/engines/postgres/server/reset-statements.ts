@@ -2,6 +2,9 @@
  * The statements that reset a connection for its next user: the parts of `DISCARD ALL`, in the order of PostgreSQL's
  * manual. `DISCARD ALL` itself would also drop the driver's prepared statements. To prepare them again costs more than the
  * whole reset. `DISCARD SEQUENCES` is left out too, because it uses up cached ids (`connections/application/lease.ts`).
+ *
+ * On direct connections, the reset's queries are prepared. If the application's code drops or replaces one, that connection falls
+ * back to plain SQL. A transaction's reset does not travel with its COMMIT, because the client keeps its state until the release.
  */
 import type { OwnSql } from './own-sql.js'
 import { BOOL } from './own-types.js'

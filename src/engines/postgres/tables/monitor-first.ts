@@ -7,6 +7,13 @@
  *   option `monitor` would miss each other's positions.
  * - The statement creates a table, which must belong to the application's user.
  * - It comes from a token store of the application's own, whose SQL may depend on its user.
+ *
+ * Three kinds of internal queries never come here, and use the application's user or pool:
+ *
+ * - those about the application's own connections: the sample of their settings, and the detection of the pool mode;
+ * - stored decisions, which belong to that user, and the reads of `tidemark_regions`, which need a session;
+ * - a position query that is retried after the usual one has failed or was late (`core/write/commits.ts`,
+ *   `core/execution/primary-access.ts`).
  */
 import type { Clock } from '../../../core/support/clock.js'
 import { describeError } from '../../../core/support/describe-error.js'

@@ -1,4 +1,9 @@
-/** Carries in a statement's options which of the two pools has sent it, to the code that routes it. */
+/**
+ * Carries in a statement's options which of the two pools has sent it, to the code that routes it.
+ *
+ * Both pools use the connections of `db.pool`. The primary pool's mark only skips the routing, so its reads keep their
+ * classification and give no token. The replica pool's statements opt in to replicas, or are `eventual` outside a session.
+ */
 import type { Scope } from '../../../core/execution/execution-context.js'
 import type { Share } from '../../../core/fairness/pool-shares.js'
 import { copyWith } from '../../../core/support/copy-with.js'
