@@ -1,18 +1,12 @@
 /** Serves the real dashboard of each of a demo's databases, under `/dashboard/<name>/`. */
-import { type Dashboard, dashboard, type ShownDatabase } from '../../dashboard/dashboard.js'
+import { type Dashboard, dashboard } from '../../dashboard/dashboard.js'
 import { toNodeListener } from '../../dashboard/node-listener.js'
-import { CANARY_DEFAULTS, type Canary, type CanaryOptions } from '../../engines/sql/tables/canary.js'
+import { CANARY_DEFAULTS } from '../../engines/sql/tables/canary.js'
 import type { ToolDatabase } from '../../verify/engines/tool-engine.js'
+import type { CompleteDatabase } from './complete-database.js'
 import { type Html, html } from './html.js'
 import { MAX_LAG_MS } from './lagging-cluster.js'
 import type { Handler } from './web-server.js'
-
-/** Every engine opens a complete database. `ToolDatabase` only names the members that `tidemark verify` uses. */
-export type CompleteDatabase = ShownDatabase &
-  ToolDatabase & {
-    readonly timeline: string | undefined
-    canary(options: CanaryOptions): Canary
-  }
 
 /** Also starts the canary, whose results the dashboard shows. It runs until `db` is closed. */
 export function startDashboard(db: ToolDatabase): Dashboard {

@@ -4,7 +4,7 @@ import { formatLsn } from '../../core/position/readable-position.js'
 import { allWrites } from '../../core/token/history.js'
 import { parseLsn } from '../../engines/postgres/server/lsn.js'
 import type { ToolDatabase, ToolSession } from '../../verify/engines/tool-engine.js'
-import type { CompleteDatabase } from './demo-dashboard.js'
+import type { CompleteDatabase } from './complete-database.js'
 
 export interface LogPosition {
   /** Offsets can be compared only within one timeline. A failover begins a new one. */
