@@ -446,8 +446,13 @@ describeRule('readers', { replicas: 2, except, schema }, servers => {
         const select = (type: string) => `SELECT '{admin}'::${type}[] AS roles, port FROM ${servers.here}`
         async function expectArray(type: string, node: string, query: Instance['query']) {
           await cluster.caughtUp(REPLICA)
-          const answer = async () => (await query(select(type))).map(({ roles, port }) => [roles, servers.nodeAt(port)])
-          await expect.poll(answer).toEqual([[['admin'], node]])
+          let row: Record<string, unknown> = {}
+          const answeredBy = async () => {
+            row = (await query(select(type)))[0]!
+            return servers.nodeAt(row.port)
+          }
+          await expect.poll(answeredBy).toBe(node)
+          expect(row.roles).toEqual(['admin'])
         }
 
         // Sequelize does not know of this migration, but loads the types at its first query.
