@@ -70,6 +70,8 @@ test.each([
   [7000253, 'a waking process shows its entry of commit wait while it is due to ask its authority again'],
   [6078905, 'a replica shows the rows of two primaries, and is rebuilt before its answer arrives'],
   [99000739, 'a burst fills the slots of `sticky()`, so pinned reads go to the next rung'],
+  [1330197, "a quorum serves a client with another user's token while the primary is down"],
+  [1330302, 'a stray is promoted after a process has chosen its primary, but before its start has ended'],
 ])('seed %i: %s', async seed => {
   const { violations, operations } = await playSchedule(STORED.find(each => each.seed === seed))
   expect(violations).toEqual([])

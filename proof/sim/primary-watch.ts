@@ -46,7 +46,7 @@ export function watchPrimary(cluster: Cluster, broken: (how: string) => void): v
     const { choice, appointed, isIncomplete } = cluster
     if (isIncomplete || choice.action === 'keep' || choice.action === 'refuse') return
     const { claim, decided } = choice
-    // The watch begins after the router's start, and may have missed the first choice.
+    // The first choice must meet the conditions of a start, even if another rule has confirmed it since.
     const inferred = previous === undefined && choice.rule !== 'operator' ? 'start' : choice.rule
     const rule = appointed === undefined ? inferred : 'authority'
     const isChecked = claim.node !== previous?.node || rule === 'authority'

@@ -101,6 +101,7 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
   }
   const noted: Noted[] = []
   const underWay: Promise<void>[] = []
+  const hasOtherUser = step.forged === 'of-another-user' && arrived.forged !== undefined
   let isUnaided = false
   void session.startLookup()?.then(() => {
     isUnaided = session.history.uncertain
@@ -137,6 +138,8 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
           each.achieved = asked
           each.lacksFloor = true
         }
+        // The floor for another user's token is dropped likewise. The read still owes all of this user's writes.
+        if (hasOtherUser && each.achieved === 'eventual' && lackedPrimary && !each.mayDegrade) each.achieved = asked
         if (each.doubted) each.doubtedAt = simulation.now()
         if (each.reads !== undefined) each.mixes = world.mixesSince(each.start)
         // A single read without a token begins anew when the primary changes. So the last primary binds it.

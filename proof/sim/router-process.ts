@@ -9,7 +9,7 @@ import { ConfigurationError } from '../../src/core/support/errors.js'
 import type { Guarantee } from '../../src/core/token/history.js'
 import type { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
 import type { ProcessClock } from '../../src/engines/simulated/process-clock.js'
-import { type SimulatedDatabase, simulatedDatabase } from '../../src/engines/simulated/simulated-database.js'
+import { SimulatedDatabase } from '../../src/engines/simulated/simulated-database.js'
 import type { SimulatedNodeSpec } from '../../src/engines/simulated/simulated-node.js'
 import { type HttpDatabase, tokenExchange } from '../../src/http/exchange.js'
 import type { AppSession } from './app-session.js'
@@ -90,7 +90,7 @@ export class RouterProcess {
     const { cluster, secret, store, cacheStore, members } = this.#shared
     const { strategy, writePolicy, lostWrites, pollIntervalMs, idleAfterMs, region, balanced, readsHistory } = this.plan
     const authority = this.#shared.manager?.authority()
-    const db = await simulatedDatabase(cluster, {
+    const db = new SimulatedDatabase(cluster, {
       from: this.id,
       clock: this.clock,
       nodes: [...members().map(id => this.#specOf(id)), ...(balanced ? [{ id: READERS, balanced: true }] : [])],
@@ -114,8 +114,14 @@ export class RouterProcess {
       logger: { warn: () => {} },
     })
     const misled = (how: string) => this.#shared.misled(`${this.id}: ${how}`)
+    // With commit wait, the start goes on after the first choice, and a server may be promoted meanwhile.
     if (authority === undefined) watchPrimary(db.core.cluster, misled)
-    else authority.watch(db.core.cluster, misled)
+    await db.start().catch(async error => {
+      await db.close()
+      throw error
+    })
+
+    authority?.watch(db.core.cluster, misled)
     this.#shared.reused.watchProcess(db.core.cluster, this.clock)
     let { primary } = db.core.cluster
     db.core.cluster.onChange(() => {
