@@ -11,7 +11,7 @@ import { tableLogGrantsFor } from '../../../src/engines/postgres/server/table-lo
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 
 const TABLE = `SET ROLE owner; CREATE TABLE notes AS SELECT 'kept' AS body; GRANT SELECT ON notes TO app; RESET ROLE`
-const PAGE = readFileSync(join(import.meta.dirname, '../../../docs/reference/environments.md'), 'utf8')
+const PAGE = readFileSync(join(import.meta.dirname, '../../../docs/reference/procedures.md'), 'utf8')
 const RECIPE = /```sh\n(pg_restore -l [^`]+)```/.exec(PAGE)![1]!
 
 let cluster: Cluster
