@@ -14,9 +14,9 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { isPublishable } from '../.tmp/bench/unleash/cost/result.js'
-import { addedShare, costs, tables as costTables, isCurrent } from '../.tmp/bench/unleash/cost/tables.js'
+import { costs, tables as costTables, isCurrent, savingSentence } from '../.tmp/bench/unleash/cost/tables.js'
 import { image as unleashImage, picture as unleashPicture } from '../.tmp/bench/unleash/picture.js'
-import { savingRange, savingSentence, tables as unleashTables } from '../.tmp/bench/unleash/tables.js'
+import { savingRange, tables as unleashTables } from '../.tmp/bench/unleash/tables.js'
 import { tables as latestTables } from './latest/tables.mjs'
 import { entries, fleet, overhead, primary, where, withBlock } from './page/blocks.mjs'
 import { coordination, cpuInNode, headroom, polling, sources } from './page/summaries.mjs'
@@ -81,6 +81,6 @@ for (const [name, format] of Object.entries(TABLES)) {
 }
 for (const [name, format] of Object.entries(SUMMARIES)) fill('performance.md', name, format(resultOf(name)))
 fill('performance.md', 'sources', sources(Object.keys(SUMMARIES).map(name => ({ name, ...resultOf(name).machine }))))
-fill('../README.md', 'saving', savingSentence(resultOf('unleash'), addedShare(resultOf('unleash-cost'))))
+fill('../README.md', 'saving', savingSentence(resultOf('unleash-cost')))
 writeFileSync('pictures/unleash.svg', unleashPicture(resultOf('unleash')))
 writeFileSync('pictures/relief.svg', reliefPicture(withLag(resultOf('relief'))))

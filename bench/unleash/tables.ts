@@ -23,22 +23,6 @@ function tableOf(phase: Phase, rows: readonly Row[]): string {
   )
 }
 
-/**
- * The README's sentence: what the default mode saves at low lag, and the `addedShare` of the main thread's CPU that it costs.
- * Writes that it missed in the spike count too.
- */
-export function savingSentence(result: Result, addedShare: number): string {
-  const missed = PHASES.reduce((sum, phase) => sum + sessionsIn(result, phase).missed, 0)
-
-  const saving = `cut the primary's CPU by ${percent(1 - sessionsIn(result, 'low').primary.median)}`
-  const price = `${percent(addedShare)} more CPU on the application's main thread`
-  const writes = missed === 0 ? '' : `, but users missed ${missed} of their own writes`
-  return [
-    `In [our benchmark](docs/performance.md) of Unleash, an open source feature flag server, Tidemark with one replica`,
-    `**${saving},** at the price of ${price}${writes}.`,
-  ].join('\n')
-}
-
 /** The line under the chart. */
 export function savingRange(result: Result): string {
   const { min, max } = sessionsIn(result, 'low').primary

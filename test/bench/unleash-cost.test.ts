@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest'
 import { mainThreadOf, primaryShareOf } from '../../bench/unleash/cost/figures.js'
 import { isPublishable, MIN_ROUNDS, type Result, type Series, type Turn } from '../../bench/unleash/cost/result.js'
-import { addedShare, costs, tables } from '../../bench/unleash/cost/tables.js'
+import { costs, savingSentence, tables } from '../../bench/unleash/cost/tables.js'
 import { type Mode, PLAIN } from '../../bench/unleash/modes.js'
 
 const TURN = { seconds: 2, busy: 0.4, reads: { total: 0, onReplica: 0 }, readMs: 20, writeMs: 30, missed: 0, errors: [] }
@@ -43,10 +43,18 @@ test("each variant pays only for its own polling, also where a baseline's row is
   const baseline = series('sessions', [800], { baseline: '0.7.0', idleMsPerSecond: 41 })
   const result = resultOf(series(PLAIN, [600]), baseline, series('sessions', [700], { idleMsPerSecond: 11 }))
 
-  expect(addedShare(result)).toBeCloseTo(620 / 500 - 1)
+  expect(savingSentence(result)).toContain('24 % more CPU')
   expect(costs(result)).toMatch(/sessions +\| +1\.24 \|/)
   expect(costs(result)).not.toContain('0.7.0')
   expect(tables(result)).toMatch(/sessions \(0\.7\.0\) +\| +1\.56 \|/)
+})
+
+test("the README's sentence has the default mode's saving and price, and admits a missed write", () => {
+  const sessions = series('sessions', [750], { alone: { ...ALONE, primaryMs: 3.2 } })
+  const sentence = (last: Series) => savingSentence(resultOf(series(PLAIN, [600]), series('commit wait', [900]), last))
+
+  expect(sentence(sessions)).toMatch(/CPU by 60 %.* 25 % more CPU on the application's main thread\.$/)
+  expect(sentence({ ...sessions, full: turns([750], { missed: 2 }) })).toMatch(/by 60 %.* but users missed 2 of their own writes/)
 })
 
 test("the primary's CPU is corrected for the machine's speed", () => {

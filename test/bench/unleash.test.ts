@@ -5,7 +5,6 @@ import { type Mode, PLAIN, TWO_POOLS_MODES, UNCHECKED } from '../../bench/unleas
 import { image, picture } from '../../bench/unleash/picture.js'
 import { type Result, rowsOf, type Sample, type Turn } from '../../bench/unleash/result.js'
 import { variantsOf } from '../../bench/unleash/setup.js'
-import { savingSentence } from '../../bench/unleash/tables.js'
 
 const CPU = { primaryCpu: 200, appCpu: 300, proxyCpu: 0, yardstickMs: 2 }
 const USUAL: Sample = { ...CPU, replicaShare: 0, checked: 40, missed: 0, errors: [] }
@@ -24,14 +23,6 @@ test('a missed write in any round counts, and only for its own build', () => {
     { baseline: '0.7.0', missed: 0, checked: 40 },
     { mode: PLAIN },
   ])
-})
-
-test("the README's sentence has the default mode's saving and price, and admits a write that was missed in the spike", () => {
-  const sessions = turn('sessions', { primaryCpu: 80 })
-  const sentence = (last: Turn) => savingSentence({ turns: [turn(PLAIN), turn('commit wait'), last] } as unknown as Result, 0.25)
-
-  expect(sentence(sessions)).toMatch(/CPU by 60 %.* 25 % more CPU on the application's main thread\.$/)
-  expect(sentence({ ...sessions, spike: { ...USUAL, missed: 2 } })).toMatch(/by 60 %.* but users missed 2 of their own writes/)
 })
 
 test("the chart has the control and the library's modes, with the default first, and its alternative text has their figures", () => {

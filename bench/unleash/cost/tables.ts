@@ -13,6 +13,7 @@ export const isCurrent: Filter = ({ baseline }) => baseline === undefined
 
 const withError = (figure: MainThread) => ratio(figure.ratio) + (figure.error ? ` ± ${ratio(figure.error)}` : '')
 const samplesOf = ({ moderate, full, alone }: Series) => [...moderate, ...full, alone]
+const missedBy = (own: Series) => sum(samplesOf(own).map(({ missed }) => missed))
 
 const ratioColumns = (rate: number): Column<SharedSeries>[] => [
   [`At ${rate} requests/s`, (own, all) => withError(mainThreadOf(own, all, 'moderate'))],
@@ -32,7 +33,7 @@ const LATENCY: readonly Column[] = [
 const OUTCOMES: readonly Column[] = [
   ['Replica reads', own => percent(replicaShareOf(own, 'moderate'))],
   ['The same at full speed', own => percent(replicaShareOf(own, 'full'))],
-  ['Missed writes', own => count(sum(samplesOf(own).map(({ missed }) => missed)))],
+  ['Missed writes', own => count(missedBy(own))],
   ['Errors', own => count(sum(samplesOf(own).map(({ errors }) => errors.length)))],
 ]
 const ALONE: readonly Column[] = [
@@ -42,10 +43,19 @@ const ALONE: readonly Column[] = [
   MEMORY,
 ]
 
-/** The README's price: the share that the default mode adds to the main thread's CPU. */
-export function addedShare({ series }: Result): number {
+/** The README's sentence: what the default mode saves the primary, and what it adds to the main thread, in the same run. */
+export function savingSentence({ series }: Result): string {
   const sessions = series.find(each => each.mode === 'sessions' && isCurrent(each))!
-  return mainThreadOf(sessions, series, 'moderate').ratio - 1
+  const addedShare = mainThreadOf(sessions, series, 'moderate').ratio - 1
+  const missed = missedBy(sessions)
+
+  const saving = `cut the primary's CPU by ${percent(1 - primaryShareOf(sessions, series))}`
+  const price = `${percent(addedShare)} more CPU on the application's main thread`
+  const writes = missed === 0 ? '' : `, but users missed ${missed} of their own writes`
+  return [
+    `In [our benchmark](docs/performance.md#what-the-application-pays) of Unleash, an open source feature flag server, Tidemark with one replica`,
+    `**${saving},** at the price of ${price}${writes}.`,
+  ].join('\n')
 }
 
 export function mainThreadTable(series: readonly SharedSeries[], rate: number, isShown?: Filter): string {
