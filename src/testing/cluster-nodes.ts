@@ -1,6 +1,7 @@
 import { rm } from 'node:fs/promises'
 import { ConfigurationError } from '../core/support/errors.js'
 import type { Links } from './network/links.js'
+import type { ReservedPorts } from './network/reserved-ports.js'
 import type { AdminConnection, TestServer } from './test-server.js'
 import type { Workspace } from './workspace.js'
 
@@ -9,6 +10,7 @@ export interface ClusterParts {
   readonly workspace: Workspace
   readonly password: string
   readonly links: Links
+  readonly ports: ReservedPorts
 }
 
 /** Where a replica gets the log from. */
@@ -167,8 +169,8 @@ export abstract class ClusterNodes<Server extends TestServer = TestServer> {
   }
 
   close(): Promise<void> {
-    const { links, workspace } = this.parts
-    this.#closing ??= Promise.all([links.close(), workspace.remove()]).then(() => undefined)
+    const { links, ports, workspace } = this.parts
+    this.#closing ??= Promise.all([links.close(), workspace.remove()]).then(() => ports.releaseAll())
     return this.#closing
   }
 }

@@ -1,8 +1,9 @@
 import { existsSync } from 'node:fs'
 import { dirname } from 'node:path'
 import pg from 'pg'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { type Cluster, startCluster } from './index.js'
+import { ReservedPorts } from './network/reserved-ports.js'
 import { allProcesses, commandLine } from './process-info.js'
 
 const HOUR_MS = 3_600_000
@@ -61,6 +62,19 @@ describe('a cluster', () => {
     await expect(startCluster({ settings: { 'a b': '1' } })).rejects.toMatchObject({ code: 'TIDEMARK_CONFIGURATION' })
     await expect(startCluster({ replicas: 10 })).rejects.toMatchObject({ code: 'TIDEMARK_CONFIGURATION' })
     await expect(startCluster({ password: '' })).rejects.toMatchObject({ code: 'TIDEMARK_CONFIGURATION' })
+  })
+
+  test("keeps a stopped node's port from other clusters until it closes", async () => {
+    const other = new ReservedPorts()
+    onTestFinished(() => other.releaseAll())
+    await using own = await startCluster({ replicas: 0 })
+    const port = Number(new URL(own.url('primary')).port)
+
+    await own.stop('primary')
+    expect(await other.reserve(port)).toBe(false)
+
+    await own.close()
+    expect(await other.reserve(port)).toBe(true)
   })
 
   test('names the node in errors', async () => {

@@ -6,6 +6,7 @@ import type { ClusterParts } from './cluster-nodes.js'
 import type { ServerUser } from './copy-tree.js'
 import { ClusterTimeoutError } from './errors.js'
 import { Links } from './network/links.js'
+import { ReservedPorts } from './network/reserved-ports.js'
 import type { Deadline, ServerHome, TestServer } from './test-server.js'
 import { createWorkspace } from './workspace.js'
 
@@ -75,14 +76,16 @@ export async function startInWorkspace<Nodes>(
   const timeout = AbortSignal.timeout(timeoutMs)
   const signal = options.signal ? AbortSignal.any([options.signal, timeout]) : timeout
   const links = new Links(options.links ?? CLUSTER_DEFAULTS.links)
+  const ports = new ReservedPorts()
   const user = process.geteuid?.() === 0 ? (options.serverUser ?? { uid: NOBODY, gid: NOBODY }) : undefined
   const password = options.password ?? randomBytes(12).toString('hex')
   const workspace = await createWorkspace()
   try {
-    const home = { directory: workspace.directory, user }
-    return await build({ parts: { workspace, links, password }, home, deadline: { timeoutMs, signal } })
+    const home = { directory: workspace.directory, ports, user }
+    return await build({ parts: { workspace, links, ports, password }, home, deadline: { timeoutMs, signal } })
   } catch (error) {
     await Promise.all([links.close(), workspace.remove()])
+    ports.releaseAll()
     if (error === timeout.reason) throw new ClusterTimeoutError('the cluster had started', timeoutMs, { cause: error })
     throw error
   }

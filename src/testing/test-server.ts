@@ -4,16 +4,17 @@ import { chownSync, closeSync, fstatSync, openSync, readSync, renameSync, rmSync
 import { join } from 'node:path'
 import type { ServerUser } from './copy-tree.js'
 import { ClusterStartError } from './errors.js'
-import { freePort } from './network/free-port.js'
+import type { ReservedPorts } from './network/reserved-ports.js'
 import { childrenOf, isHalted, sendSignal } from './process-info.js'
 import { until } from './until.js'
 
 const LOG_TAIL_BYTES = 4_000
 const PORT_ATTEMPTS = 20
 
-/** Where the servers of a cluster keep their files, and who runs them. */
+/** Where the servers of a cluster keep their files and get their ports, and who runs them. */
 export interface ServerHome {
   readonly directory: string
+  readonly ports: ReservedPorts
   readonly user: ServerUser | undefined
 }
 
@@ -66,10 +67,10 @@ export abstract class TestServer {
   async start(deadline: Deadline): Promise<void> {
     const portIsFixed = this.port !== 0
     for (let attempt = 1; ; attempt++) {
-      if (!portIsFixed) this.port = await freePort()
+      if (!portIsFixed) this.port = await this.#home.ports.reserveAny()
       const log = await this.#tryToStart(deadline)
       if (log === undefined) return
-      // Another process may have taken the port since `freePort`.
+      // A program that knows nothing of the reservation may have taken the port.
       const portWasTaken = log.includes('Address already in use')
       if (portIsFixed || !portWasTaken || attempt === PORT_ATTEMPTS) throw new ClusterStartError(this.name, 'did not start', log)
     }

@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { connect, createServer, type Server, type Socket } from 'node:net'
-import { freePort } from './free-port.js'
 import { type LinkConditions, LinkConnection } from './link-connection.js'
+import { ReservedPorts } from './reserved-ports.js'
 
 const HOST = '127.0.0.1'
 const PORT_ATTEMPTS = 20
@@ -38,13 +38,17 @@ export class Link {
     for (let attempt = 1; ; attempt++) {
       // `allowHalfOpen`: each direction ends by itself, after all data on its way.
       const server = createServer({ allowHalfOpen: true }).unref()
-      const port = await freePort()
+      const ports = new ReservedPorts()
+      const port = await ports.reserveAny()
       try {
         await once(server.listen({ port, host: HOST, exclusive: true }), 'listening')
         return new Link(server, port, targetPort, beginsDelay)
       } catch (error) {
-        // Another process may have taken the port since `freePort`.
+        // A program that knows nothing of the reservation may have taken the port.
         if ((error as NodeJS.ErrnoException).code !== 'EADDRINUSE' || attempt === PORT_ATTEMPTS) throw error
+      } finally {
+        // A link listens for as long as it lives, which keeps its port.
+        ports.releaseAll()
       }
     }
   }
