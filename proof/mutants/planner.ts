@@ -175,6 +175,14 @@ export const PLANNER_MUTANTS: readonly SourceMutant[] = [
       pooled("in transaction mode the next user gets the pool's setup, not the last user's tracked parameters"),
     ],
   ]),
+  ...mutantsOf('src/engines/postgres/connections/identify/tracked-parameters.ts', [
+    [
+      'pooler-keeps-last-name',
+      'if (unreportedName)',
+      'if (false)',
+      pooled('in transaction mode, the name comes back after RESET ALL, although it is restored in another session'),
+    ],
+  ]),
   ...mutantsOf('src/engines/postgres/send/send.ts', [
     ['failed-guard-not-reset', 'if (isGuarded && mayKeepLocks(plan, reply))', 'if (false)', LEAVES_NOTHING],
   ]),

@@ -54,6 +54,14 @@ async function answersTo(pool: pg.Pool, statements: readonly (string | pg.QueryC
   return answers
 }
 
+/** Uses two sessions of a pooler at once, so that both get this `application_name`. */
+async function nameBothSessions(url: string, application_name: string): Promise<void> {
+  const clients = [1, 2].map(() => new pg.Client({ connectionString: url, application_name }))
+  for (const client of clients) await client.connect()
+  for (const text of ['BEGIN', 'COMMIT']) await Promise.all(clients.map(client => client.query(text)))
+  for (const client of clients) await client.end()
+}
+
 describe.skipIf(pgBouncerMissing)('behind PgBouncer', () => {
   beforeAll(async () => {
     cluster = await startCluster({ replicas: 1 })
@@ -174,6 +182,27 @@ describe.skipIf(pgBouncerMissing)('behind PgBouncer', () => {
 
     expect((await plain.query('SELECT pg_advisory_unlock(7) AS held')).rows).toEqual([{ held: true }])
   })
+
+  test.each(['RESET ALL', "SET application_name = 'SHOP'"])(
+    'in transaction mode, the name comes back after %s, although it is restored in another session',
+    async statement => {
+      const pooler = await poolerFor('primary', { default_pool_size: 2, server_round_robin: 1 })
+      const nodes = [{ name: 'primary', url: pooler.url }]
+      const pool = { max: 1, application_name: 'shop' }
+      // A poll would take a turn of the round robin.
+      await using db = await openWaiting(cluster, { ...PATIENT, nodes, pool, pollIntervalMs: 60_000 })
+
+      for (let round = 0; round < 4; round++) {
+        await nameBothSessions(pooler.url, 'shop')
+        await answersTo(db.background.pool, [statement])
+        // This waits for the restore.
+        await answersTo(db.background.pool, [])
+        await nameBothSessions(pooler.url, 'other')
+
+        expect((await db.background.pool.query(TRACKED)).rows).toMatchObject([{ name: 'shop' }])
+      }
+    },
+  )
 
   test('a text that commits and begins runs once, although the server has restarted behind the pooler', async () => {
     // A poll would tell of the restart before the text's own check does.

@@ -51,12 +51,28 @@ export class TrackedParameters {
   async restore(): Promise<void> {
     if (!this.areChanged) return
 
-    const settings = [...this.#changed]
+    await this.#set([...this.#changed])
+
+    // A session that already had the value reports nothing.
+    const unreportedName = this.#changed.get('application_name')
+    if (unreportedName) await this.#makeServerReport(unreportedName)
+    this.#changed.clear()
+  }
+
+  /**
+   * A pooler learns a value only from a report. Usually there is one, because it first gives the session the last user's value.
+   * But PgBouncer skips that if the two differ only in case, and before 1.22 also if that value is empty, as after `RESET ALL`.
+   * It would then remember the last user's name for good. A transaction keeps one session, so a change in it is always reported.
+   */
+  async #makeServerReport(name: string): Promise<void> {
+    await sendAndWait(this.#connection, "BEGIN; SET application_name = ''")
+    await this.#set([['application_name', name]])
+    await sendAndWait(this.#connection, 'COMMIT')
+  }
+
+  async #set(settings: readonly (readonly [name: string, value: string])[]): Promise<void> {
     const calls = settings.map(([name], at) => `pg_catalog.set_config('${name}', $${at + 1}, false)`)
     const values = settings.map(([, value]) => value)
     await sendAndWait(this.#connection, { text: `SELECT ${calls.join(', ')}`, values, types: OWN_TYPES })
-
-    // A session that already had the value reports nothing.
-    this.#changed.clear()
   }
 }
