@@ -195,8 +195,8 @@ describe.skipIf(pgBouncerMissing)('behind PgBouncer', () => {
       for (let round = 0; round < 4; round++) {
         await nameBothSessions(pooler.url, 'shop')
         await answersTo(db.background.pool, [statement])
-        // This waits for the restore.
-        await answersTo(db.background.pool, [])
+        // The pool has one connection, so this waits for the restore.
+        await db.background.pool.query(TRACKED)
         await nameBothSessions(pooler.url, 'other')
 
         expect((await db.background.pool.query(TRACKED)).rows).toMatchObject([{ name: 'shop' }])
