@@ -1,5 +1,6 @@
 /** Which replica follows which node: cascades, promotions, rejoining nodes, and replicas with a paused receiver. */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { promoteBesidePrimary, untilLeading } from '../../test/support/promotion.js'
 import { type Cluster, startCluster } from './index.js'
 
 const HOUR_MS = 3_600_000
@@ -117,7 +118,7 @@ describe('a replica whose receiver is paused', () => {
 
 describe('promotion', () => {
   test('of another replica repoints the upstream, and the cascade follows through it', async () => {
-    await cluster.promote('replica-2')
+    await promoteBesidePrimary(cluster, 'replica-2')
     expect(cluster.replicas).toEqual(['replica-1', 'replica-3'])
     const id = await write()
     await cluster.caughtUp()
@@ -131,6 +132,7 @@ describe('promotion', () => {
     await cluster.rejoin('primary')
     await cluster.caughtUp()
     await cluster.pauseReceiver('replica-1')
+    await untilLeading(cluster, 'primary')
     await cluster.kill('replica-2')
     await cluster.promote('primary')
     const id = await write()
@@ -144,7 +146,7 @@ describe('promotion', () => {
   })
 
   test('of the upstream leaves the cascade where it is', async () => {
-    await cluster.promote('replica-1')
+    await promoteBesidePrimary(cluster, 'replica-1')
     expect(cluster.replicas).toEqual(['replica-3', 'replica-2'])
     const id = await write()
     await cluster.caughtUp()

@@ -7,6 +7,7 @@ import { errorBudget } from '../../src/observe/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { CompiledCli } from '../cli/compiled-cli.js'
 import { openWaiting, until } from '../support/database.js'
+import { killPrimary } from '../support/promotion.js'
 import { chromiumMissing, launch, type Served, serve } from './served-dashboard.js'
 
 const HOSTILE = '<img src=x onerror="document.title=\'owned\'"><script>document.title="owned"</script>'
@@ -285,7 +286,7 @@ describe.skipIf(chromiumMissing !== undefined)(`in Chromium${title}`, () => {
     await expect.poll(() => text('#staleness figcaption')).not.toContain('unknown')
     expect(await lagLines()).toEqual([HOSTILE, 'far'])
 
-    await cluster.kill('primary')
+    await killPrimary(cluster, { successor: 'replica-1' })
     await cluster.promote('replica-1', { repoint: false })
     const far = page.locator('.node[data-node=far]')
     await far.locator('.problem').waitFor()

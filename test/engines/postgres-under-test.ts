@@ -22,6 +22,7 @@ import {
 } from '../../src/testing/index.js'
 import { portOf, until, withPort } from '../support/database.js'
 import { type PgBouncer, startPgBouncer } from '../support/pgbouncer.js'
+import { promoteBesidePrimary } from '../support/promotion.js'
 import { type TcpProxy, tcpProxy } from '../support/tcp-proxy.js'
 
 const run = promisify(execFile)
@@ -80,6 +81,7 @@ class PostgresContractCluster implements ContractCluster<Lease, PostgresNodeSpec
   readonly #balancer: TcpProxy
   readonly #clients = new Set<CatalogClassifier>()
   readonly #paused = new Set<string>()
+  readonly #isolated = new Set<string>()
 
   constructor(
     cluster: Cluster,
@@ -183,12 +185,16 @@ class PostgresContractCluster implements ContractCluster<Lease, PostgresNodeSpec
   }
 
   isolate(node: string): Promise<void> {
+    this.#isolated.add(node)
     return this.#cluster.pauseReceiver(node)
   }
 
   async promote(node: string): Promise<void> {
+    if (!this.#isolated.has(node)) return promoteBesidePrimary(this.#cluster, node)
+
+    // A replica that was isolated later may have more of the log than this one, and could not follow it.
     await this.#cluster.promote(node)
-    for (const other of this.#cluster.replicas) await this.#cluster.resumeReceiver(other)
+    for (const other of this.#cluster.replicas) await this.#cluster.rejoin(other)
   }
 
   async toBoundary(): Promise<void> {

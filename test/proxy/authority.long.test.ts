@@ -3,6 +3,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { openProxy, type RunningProxy } from '../../src/proxy/open-proxy.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { portOf, withPort } from '../support/database.js'
+import { promoteBesidePrimary } from '../support/promotion.js'
 import { type TcpProxy, tcpProxy } from '../support/tcp-proxy.js'
 import { keepFlushing } from './flushing.js'
 import { RawClient } from './raw-client.js'
@@ -44,7 +45,7 @@ const primaries = () => seenAs('primary', { onlyUsable: true })
 
 test('a promoted server gets neither writes nor reads, though the replica follows it', async () => {
   const early = await RawClient.open(proxy.url)
-  await cluster.promote('replica-1')
+  await promoteBesidePrimary(cluster, 'replica-1')
   // Its log runs ahead of the primary's, so the replica's position alone would pass any fence.
   await cluster.query('replica-1', 'create table filler as select generate_series(1, 50000)')
   await cluster.caughtUp('replica-2')

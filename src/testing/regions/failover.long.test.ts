@@ -3,6 +3,7 @@
  * it do lose writes, which shows that these tests can fail.
  */
 import { afterEach, describe, expect, test } from 'vitest'
+import { killPrimary } from '../../../test/support/promotion.js'
 import { type Regions, startRegions } from '../index.js'
 
 const SCHEMA = 'create table notes (id text primary key, filler text); create publication notes for table notes'
@@ -45,7 +46,7 @@ async function isWaiting(event: string): Promise<boolean> {
 /** Ends the primary of `eu`, and promotes the replica, which receives nothing more. */
 async function failOver(): Promise<void> {
   const eu = regions.cluster('eu')
-  await eu.kill('primary')
+  await killPrimary(eu, { successor: 'replica-1' })
   await eu.promote('replica-1')
 }
 

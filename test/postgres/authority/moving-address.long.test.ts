@@ -5,6 +5,7 @@ import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { openWaiting, portOf, SECRET, until, withPort } from '../../support/database.js'
 import { failure, settled } from '../../support/failover.js'
 import { BEYOND_PATIENCE_MS } from '../../support/patience.js'
+import { killPrimary, promoteBesidePrimary } from '../../support/promotion.js'
 import { type TcpProxy, tcpProxy } from '../../support/tcp-proxy.js'
 
 const SAVE = 'INSERT INTO notes (body) VALUES ($1)'
@@ -52,7 +53,7 @@ describe('the servers are listed one by one', () => {
   })
 
   test('a standby is promoted by mistake, and another one follows it: it gets nothing', async () => {
-    await cluster.promote('replica-1')
+    await promoteBesidePrimary(cluster, 'replica-1')
     await until(() => statusOf('replica-1').role === 'primary', 'the promotion is seen')
     await until(() => statusOf('replica-2').timeline === statusOf('replica-1').timeline, 'a standby follows it')
     for (const body of ['1', '2']) await save(body)
@@ -85,7 +86,7 @@ describe('the servers are listed one by one', () => {
   })
 
   test('a failover: the promoted server gets writes once the address leads to it, and not before', async () => {
-    await cluster.kill('primary')
+    await killPrimary(cluster, { successor: 'replica-1' })
     await cluster.promote('replica-1')
     await until(() => statusOf('replica-1').role === 'primary', 'the promotion is seen')
     expect(await failure(save('too soon'))).toBeInstanceOf(Error)
@@ -130,7 +131,7 @@ describe('the address itself is the node for writes', () => {
     })
     await save('before')
     await cluster.caughtUp()
-    await cluster.promote('replica-1')
+    await promoteBesidePrimary(cluster, 'replica-1')
     const { timeline } = statusOf('rw')
     moveTo('replica-1')
     await until(() => statusOf('rw').timeline! > timeline!, 'the move is noticed')
@@ -169,7 +170,7 @@ test.each([true, false])('a writer and a reader name change places after a failo
     secret: SECRET,
     idleAfterMs: 600_000,
   })
-  await cluster.kill('primary')
+  await killPrimary(cluster, { successor: 'replica-1' })
   await cluster.promote('replica-1')
   await until(() => statusOf('ro').role === 'primary', 'the promotion is seen')
   moveTo('replica-1')

@@ -6,6 +6,7 @@ import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { DEFAULT_POLL_TIMEOUT, openWaiting, until } from '../../support/database.js'
 import { failure, settled } from '../../support/failover.js'
 import { expectOwnConnectionsToEnd } from '../../support/own-connections-end.js'
+import { promoteBesidePrimary } from '../../support/promotion.js'
 
 const SAVE = 'INSERT INTO notes (body) VALUES ($1)'
 const COUNT = 'SELECT count(*)::int AS n FROM notes'
@@ -103,7 +104,7 @@ describe('while the process was idle', () => {
   })
 
   test('the primary was replaced, and still accepts writes: it gets none', async () => {
-    await cluster.promote('replica-1')
+    await promoteBesidePrimary(cluster, 'replica-1')
     await cluster.caughtUp('replica-2')
     await save('after')
     expect([await bodies('primary'), await bodies('replica-1')]).toEqual([['before'], ['after', 'before']])

@@ -6,6 +6,7 @@ import { fastest, stale } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { openWaiting, until } from '../../support/database.js'
 import { pgBouncerMissing, startPgBouncer } from '../../support/pgbouncer.js'
+import { killPrimary } from '../../support/promotion.js'
 
 async function started(replicas: number): Promise<Cluster> {
   const cluster = await startCluster({ replicas, settings: { autovacuum: 'off' } })
@@ -52,7 +53,7 @@ test('without a primary a read fails or degrades, and after the failover it sees
   const cluster = await started(2)
   const db = await open(cluster)
   await until(async () => (await count(cluster)) === (await cluster.caughtUp().then(() => read(db))).n, 'a read is served')
-  await cluster.kill('primary')
+  await killPrimary(cluster, { successor: 'replica-1' })
   await expect(read(db)).rejects.toMatchObject({ code: 'TIDEMARK_NOT_SERVED' })
   await until(() => db.status().every(({ role, usable }) => role !== 'primary' || !usable), 'the primary is missed')
   expect(await read(db, { ladder: [fastest(), stale({ maxLagMs: 600_000 })] })).toMatchObject({

@@ -10,6 +10,7 @@ import { DEFAULT_LADDER, Position, TokenCodec } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { openWaiting, SECRET, until } from '../../support/database.js'
 import { collect, failure, settled } from '../../support/failover.js'
+import { killPrimary } from '../../support/promotion.js'
 
 const SAVE = 'INSERT INTO notes (body) VALUES ($1)'
 const BODIES = 'SELECT body FROM notes ORDER BY body'
@@ -61,7 +62,7 @@ describe('a write that the new primary has', () => {
     await author.query(SAVE, ['kept'])
     const token = author.token()
     await cluster.caughtUp('replica-1')
-    await cluster.kill('primary')
+    await killPrimary(cluster, { successor: 'replica-1' })
     await cluster.promote('replica-1')
     await known(db, 'replica-1')
 
@@ -90,7 +91,7 @@ describe('a write that the new primary has', () => {
     await read(author)
     expect(author.lastOutcome).toMatchObject({ node: 'primary', rung: 'sticky' })
     await cluster.caughtUp('replica-1')
-    await cluster.kill('primary')
+    await killPrimary(cluster, { successor: 'replica-1' })
     await cluster.promote('replica-1')
     await cluster.caughtUp('replica-3')
     await known(db, 'replica-1')
@@ -133,14 +134,14 @@ describe('after two promotions in a row', () => {
     first = db.session()
     await first.query(SAVE, ['a'])
     await cluster.caughtUp()
-    await cluster.kill('primary')
+    await killPrimary(cluster, { successor: 'replica-1' })
     await cluster.promote('replica-1')
     await cluster.caughtUp()
     await known(db, 'replica-1')
     second = db.session()
     await second.query(SAVE, ['b'])
     await cluster.caughtUp()
-    await cluster.kill('replica-1')
+    await killPrimary(cluster, { successor: 'replica-2' })
     await cluster.promote('replica-2')
     await cluster.caughtUp()
     await known(db, 'replica-2')

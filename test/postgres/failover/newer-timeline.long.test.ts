@@ -8,6 +8,7 @@ import { NotServedError, primary, replica, wait } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { openWaiting, until } from '../../support/database.js'
 import { collect, failure, settled } from '../../support/failover.js'
+import { promoteBesidePrimary } from '../../support/promotion.js'
 
 const SAVE = 'INSERT INTO notes (body) VALUES ($1)'
 const COUNT = 'SELECT count(*)::int AS n FROM notes'
@@ -35,7 +36,7 @@ beforeAll(async () => {
   early = await open({ pollIntervalMs: 50 })
   for (let i = 0; i < 7; i++) late.push(await open({ pollIntervalMs: 60_000 }))
   for (const db of late) await until(() => db.status().every(({ behindBytes }) => behindBytes === 0), 'all have caught up')
-  await cluster.promote('replica-1')
+  await promoteBesidePrimary(cluster, 'replica-1')
   await cluster.caughtUp('replica-2')
   await until(() => statusOf(early, 'replica-1').role === 'primary', 'the promotion is known')
   await until(() => statusOf(early, 'replica-2').timeline === 2, 'replica-2 is known to follow')

@@ -4,6 +4,7 @@ import type { Tidemark } from '../../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { openWaiting, until } from '../../support/database.js'
 import { settled } from '../../support/failover.js'
+import { killPrimary } from '../../support/promotion.js'
 
 const SAVE = 'INSERT INTO notes (body) VALUES ($1)'
 const COUNT = 'SELECT count(*)::int AS n FROM notes WHERE body = $1'
@@ -24,7 +25,7 @@ test('a standby still follows the old primary: it serves no reads until it follo
   await cluster.query('primary', 'CREATE TABLE notes (body text)')
   await cluster.caughtUp()
   db = await openWaiting(cluster, { logger: { warn: (message: string) => void warnings.push(message) } })
-  await cluster.kill('primary')
+  await killPrimary(cluster, { successor: 'replica-1' })
   await cluster.promote('replica-1', { repoint: false })
   await until(() => statusOf('replica-1').role === 'primary' && statusOf('replica-1').usable, 'the promotion is known')
   // The new primary has all writes of this standby. So the standby is only late, and may serve reads without a fence.

@@ -5,6 +5,7 @@ import { afterEach, expect, test } from 'vitest'
 import { NoPrimaryError, type Tidemark } from '../../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { openDatabase, until, warm } from '../../support/database.js'
+import { killPrimary } from '../../support/promotion.js'
 
 let cluster: Cluster
 let db: Tidemark
@@ -33,7 +34,7 @@ test('after a promotion writes go to the new primary, and the old primary is ref
   try {
     await db.session().query(SAVE, ['before'])
     await cluster.caughtUp()
-    await cluster.kill('primary')
+    await killPrimary(cluster, { successor: 'replica-1' })
     await cluster.promote('replica-1')
     await until(() => statusOf('replica-1').role === 'primary' && statusOf('replica-1').usable, 'the new primary is known')
     const session = db.session()

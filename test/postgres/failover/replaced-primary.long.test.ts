@@ -6,6 +6,7 @@ import { primary } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { DEFAULT_POLL_TIMEOUT, openWaiting, portOf, until, withPort } from '../../support/database.js'
 import { failure, settled } from '../../support/failover.js'
+import { untilLeading } from '../../support/promotion.js'
 import { type TcpProxy, tcpProxy } from '../../support/tcp-proxy.js'
 
 const SAVE = 'INSERT INTO notes (body) VALUES ($1)'
@@ -137,10 +138,11 @@ for (const old of ['is frozen', 'goes on'] as const) {
     await client.query('BEGIN')
     await client.query(SAVE, ['in a transaction'])
     await warmUp(3)
-    if (old === 'is frozen') await cluster.freeze('primary')
-    address.target = portOf(cluster.url('replica-1'))
     // replica-2 must not have more of the log than the new primary, or it could not follow it.
     await cluster.pauseReceiver('replica-2')
+    await untilLeading(cluster, 'replica-1')
+    if (old === 'is frozen') await cluster.freeze('primary')
+    address.target = portOf(cluster.url('replica-1'))
     await cluster.promote('replica-1')
     await cluster.resumeReceiver('replica-2')
     await cluster.caughtUp('replica-2')

@@ -93,8 +93,10 @@ test('after one promotion and after two, every source is correct, as far as its 
   await start()
   const kept = await write('primary')
   await cluster.caughtUp()
-  await cluster.stop('replica-1')
+  // In this order, replica-2 cannot have more of the log than the server that it must follow.
   await cluster.stop('replica-2')
+  await cluster.caughtUp('replica-1')
+  await cluster.stop('replica-1')
   const lost = await write('primary')
   await cluster.kill('primary')
   await cluster.start('replica-1')

@@ -5,6 +5,7 @@ import type { Tidemark } from '../../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { openWaiting, until } from '../../support/database.js'
 import { failure, settled } from '../../support/failover.js'
+import { killPrimary, untilLeading } from '../../support/promotion.js'
 
 const SAVE = 'INSERT INTO notes (body) VALUES ($1)'
 const FAST = { pollIntervalMs: 50, pollTimeoutMs: 500, connectTimeoutMs: 1_000 }
@@ -195,6 +196,7 @@ test('a standby that is pointed at a stray makes it the primary', async () => {
     async () => (await cluster.query('replica-2', 'SELECT FROM pg_stat_wal_receiver')).length === 0,
     'it follows nobody',
   )
+  await untilLeading(cluster, 'replica-1')
   await cluster.query('replica-1', 'SELECT pg_promote()')
   await until(() => /stray/.test(statusOf('replica-1').problem ?? ''), 'it is known for a stray')
   const [{ port }] = (await cluster.query<{ port: string }>('replica-1', 'SHOW port')) as [{ port: string }]
@@ -207,7 +209,7 @@ test('a standby that is pointed at a stray makes it the primary', async () => {
 
 describe('the primary dies, and a standby is promoted', () => {
   beforeEach(async () => {
-    await cluster.kill('primary')
+    await killPrimary(cluster, { successor: 'replica-1' })
     await cluster.promote('replica-1')
     await until(() => statusOf('replica-1').role === 'primary' && statusOf('replica-1').usable, 'the promotion is known')
   })

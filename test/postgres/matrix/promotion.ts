@@ -4,6 +4,7 @@ import { inspect } from 'node:util'
 import type { Tidemark } from '../../../src/engines/postgres/index.js'
 import type { Cluster } from '../../../src/testing/index.js'
 import { until } from '../../support/database.js'
+import { untilLeading } from '../../support/promotion.js'
 import { hasPrimary } from './author.js'
 import type { Routers, Workload } from './patterns.js'
 import type { Tally } from './tally.js'
@@ -29,6 +30,7 @@ export class Promotion {
     await this.#everyoneHas('healthy')
     // replica-2 will not be promoted, so it stops receiving first. With more of the log than the new primary, it could not follow it.
     await cluster.pauseReceiver('replica-2')
+    await untilLeading(cluster, 'replica-1')
     await cluster.pauseReceiver('replica-1')
     this.#stage = 'deaf'
     await this.#everyoneHas('deaf')

@@ -11,6 +11,7 @@ import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { openWaiting, SECRET, until } from '../../support/database.js'
 import { failure } from '../../support/failover.js'
 import { PATIENCE_MS } from '../../support/patience.js'
+import { killPrimary } from '../../support/promotion.js'
 
 const USERS = 60
 const SAVE = 'INSERT INTO notes (author) VALUES ($1)'
@@ -268,7 +269,7 @@ test('after a failover and a restart no loss is reported for writes that survive
   )
   await cluster.caughtUp()
   await before.close()
-  await cluster.kill('primary')
+  await killPrimary(cluster, { successor: 'replica-1' })
   await cluster.promote('replica-1')
   await cluster.caughtUp('replica-2')
   await cluster.restart('replica-1')
