@@ -6,10 +6,8 @@
  * reach only one replica in time. So the other replicas stop receiving first, and the successor then gets all that they have.
  */
 import type { Cluster } from '../../src/testing/index.js'
+import { postgres } from '../../src/verify/engines/postgres.js'
 import { until } from './until.js'
-
-/** After a restart, a replica reports a received position below the one that it has replayed from its own files. */
-const RECEIVED = "SELECT (greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) - '0/0')::text AS bytes"
 
 /** Kills the primary. Afterwards `successor` has all the log that any running replica has. */
 export function killPrimary(cluster: Cluster, { successor }: { readonly successor: string }): Promise<void> {
@@ -24,8 +22,8 @@ export function promoteBesidePrimary(cluster: Cluster, successor: string): Promi
 /** Waits until `successor` has all the log that any running replica has. The others must have stopped receiving. */
 export async function untilLeading(cluster: Cluster, successor: string): Promise<void> {
   for (const other of runningReplicasExcept(cluster, successor)) {
-    const target = await receivedBy(cluster, other)
-    await until(async () => (await receivedBy(cluster, successor)) >= target, `${successor} has the log of ${other}`)
+    const target = await postgres.received(cluster, other)
+    await until(async () => (await postgres.received(cluster, successor)) >= target, `${successor} has the log of ${other}`)
   }
 }
 
@@ -41,9 +39,4 @@ async function whileLeading(cluster: Cluster, successor: string, replacePrimary:
 
 function runningReplicasExcept(cluster: Cluster, successor: string): string[] {
   return cluster.replicas.filter(node => node !== successor && cluster.isRunning(node))
-}
-
-async function receivedBy(cluster: Cluster, replica: string): Promise<bigint> {
-  const [row] = await cluster.query<{ bytes: string }>(replica, RECEIVED)
-  return BigInt(row!.bytes)
 }
