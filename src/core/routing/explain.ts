@@ -7,13 +7,13 @@ import type { Node } from '../node/node.js'
 import { Position } from '../position/position.js'
 import { readablePosition } from '../position/readable-position.js'
 import { entriesOf, type Fence, opens } from './fence.js'
-import type { Ladder, Step } from './ladder.js'
+import type { Gather, Ladder, Rung, Situation, Step } from './ladder.js'
 import { usesPrimary } from './primary.js'
 import type { Router } from './router.js'
 import { type ReadRequest, Walk } from './walk.js'
 
 export interface Explanation {
-  /** The result in one sentence: which server would serve the read, or the error. */
+  /** Which server would serve the read, or the error. If that depends on a wait, the answer also says what happens otherwise. */
   readonly answer: string
   /** What a server must have applied to serve this read. */
   readonly needs: string
@@ -21,40 +21,101 @@ export interface Explanation {
   readonly steps: readonly { readonly rung: string; readonly says: string }[]
 }
 
+/** What one rung would do. A rung that waits, and then chooses again, has two of these. */
+interface Tried {
+  readonly rung: Rung
+  readonly step: Step
+  readonly says: string
+  /** Set if this step ends the search. */
+  readonly answer: string | undefined
+}
+
 /** Explains where a read with this fence would go on this ladder. */
 export function explainRead(router: Router, ladder: Ladder, fence: Fence): Explanation {
   const request: ReadRequest = { fence, ladder, guarantee: 'read-your-writes' }
-  const steps: { rung: string; says: string }[] = []
-  let answer: string | undefined
-  for (const rung of ladder) {
-    const step = rung.step(router.situation(request))
-    if (step?.kind === 'node' && router.moves.insteadOfStuck(new Walk(request), rung, step) !== undefined) {
-      steps.push({ rung: rung.name, says: `finds only ${step.id}, which is stuck, and the primary has a free slot` })
-      answer = answerOf(router.cluster.primary, true)
-      break
-    }
-    const isServed = step?.kind === 'node' && !(rung.isAnyWay === true && step.role === 'primary')
-    steps.push({ rung: rung.name, says: `${describeStep(step)}${isServed ? '' : whyNoReplica(router, fence, step)}` })
-    answer = answerOf(step, rung.fenced)
-    if (answer !== undefined) break
-  }
+  const tried = tryLadder(router, request)
 
-  const lastResort = { ...router.situation(request), isLastResort: true }
-  if (ladder.some(rung => usesPrimary(rung) && rung.step({ ...lastResort, hasTurn: rung.hasDefaultLimits })?.kind === 'node'))
-    answer ??= 'It would wait for the primary, as a write does.'
+  const attempts = tried.flatMap(({ rung, step }) => describeAttempt(step, rung, fence) ?? [])
+  const last = tried.at(-1)?.answer ?? lastResortOf(router, request)
   return {
-    answer: answer ?? 'No rung of the ladder would serve it. The read would fail with TIDEMARK_NOT_SERVED.',
+    answer: [...attempts, last].join(' Otherwise: '),
     needs: describeFence(fence),
-    steps,
+    steps: tried.map(({ rung, says }) => ({ rung: rung.name, says })),
   }
 }
 
-function answerOf(step: Step, fenced: boolean): string | undefined {
-  if (step?.kind === 'node') return `${step.id} would serve it${fenced ? '' : ", possibly without the session's own writes"}.`
+/** Goes down the ladder as the router does when every attempt fails. */
+function tryLadder(router: Router, request: ReadRequest): Tried[] {
+  const tried: Tried[] = []
+  let situation = router.situation(request)
+
+  for (const rung of request.ladder) {
+    tried.push(tryRung(router, request, rung, situation))
+
+    if (tried.at(-1)?.step?.kind === 'wait') {
+      situation = { ...situation, hasWaited: true }
+      // A rung such as `fastest()` has other destinations.
+      if (rung.isAnyWay === true) tried.push(tryRung(router, request, rung, situation))
+    }
+    if (tried.at(-1)?.answer !== undefined) break
+  }
+  return tried
+}
+
+function tryRung(router: Router, request: ReadRequest, rung: Rung, situation: Situation): Tried {
+  const step = rung.step(situation)
+  if (step?.kind === 'node' && router.moves.insteadOfStuck(new Walk(request), rung, step) !== undefined) {
+    const says = `finds only ${step.id}, which is stuck, and the primary has a free slot`
+    return { rung, step, says, answer: `${router.cluster.primary?.id} would serve it.` }
+  }
+
+  const isServed = step?.kind === 'node' && !(rung.isAnyWay === true && step.role === 'primary')
+  const says = `${describeStep(step)}${isServed ? '' : whyNoReplica(router, request.fence, step)}`
+  const mayGoOn = describeAttempt(step, rung, request.fence) !== undefined
+  return { rung, step, says, answer: mayGoOn ? undefined : answerOf(step, rung, situation) }
+}
+
+function answerOf(step: Step, rung: Rung, situation: Situation): string | undefined {
+  if (step?.kind === 'node') {
+    const caveat = rung.fenced ? '' : ", possibly without the session's own writes"
+    return `${equalChoices(step, rung, situation).join(' or ')} would serve it${caveat}.`
+  }
   if (step?.kind === 'gather') return `The freshest of ${step.size} servers would serve it.`
   if (step?.kind === 'cached') return "The author's own cached value would serve it."
   if (step?.kind === 'refusal') return `The read would fail with ${step.error.code}.`
   return undefined
+}
+
+/** Reads take turns among servers that are equally good, so any of these can get the next one. */
+function equalChoices(chosen: Node, rung: Rung, situation: Situation): string[] {
+  const steps = situation.cluster.nodes.map((_node, turn) => rung.step({ ...situation, turn }))
+  const ids = [chosen, ...steps].flatMap(step => (step?.kind === 'node' ? step.id : []))
+  return [...new Set(ids)]
+}
+
+/** The answer for a read that no rung has served. */
+function lastResortOf(router: Router, request: ReadRequest): string {
+  const situation = { ...router.situation(request), isLastResort: true, hasWaited: true }
+  const reachesPrimary = request.ladder.some(
+    rung => usesPrimary(rung) && rung.step({ ...situation, hasTurn: rung.hasDefaultLimits })?.kind === 'node',
+  )
+  return reachesPrimary
+    ? 'It would wait for the primary, as a write does.'
+    : 'No rung of the ladder would serve it. The read would fail with TIDEMARK_NOT_SERVED.'
+}
+
+/** Describes a step that may or may not end the search. Returns `undefined` for any other step. */
+function describeAttempt(step: Step, rung: Rung, fence: Fence): string | undefined {
+  if (step?.kind === 'wait') return `It would wait up to ${Math.round(step.budgetMs)} ms for a replica to catch up and serve it.`
+  if (step?.kind === 'turn') return `It would wait up to ${step.budgetMs} ms for a slot on the primary.`
+  if (step?.kind === 'gather' && rung.fenced && mayLackWrites(step, fence))
+    return `The freshest of ${step.size} servers would serve it, if it has the session's writes.`
+  return undefined
+}
+
+/** A quorum can lack a write that has timed out, or that had another write policy. */
+function mayLackWrites({ candidates, size }: Gather, fence: Fence): boolean {
+  return fence.kind === 'at' && !candidates.slice(0, size).some(node => node.role === 'primary' || opens(fence, node))
 }
 
 function describeStep(step: Step): string {
