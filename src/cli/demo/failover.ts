@@ -105,7 +105,7 @@ export class Failover {
     const oldName = serverName(this.#cluster, old)
     try {
       this.#step = 'rejoining'
-      this.#story = `${story} “${oldName}” is coming back as a standby.`
+      this.#story = story
       await this.#cluster.rejoin(old)
       await this.#onStandby(old)
       this.#story = `${story} “${oldName}” is back as a standby.`
