@@ -292,6 +292,15 @@ describe('the page', () => {
       expect(await scoreOf('any replica')).toMatchObject({ writes: 3, ownReads: 3 })
     })
 
+    test('a button sets a low lag, and moves the slider', async () => {
+      const page = await openStopped('commit wait')
+      await page.getByRole('button', { name: 'Low lag' }).click()
+
+      await expect.poll(() => page.locator('#lag-value').innerText()).toBe('20 ms')
+      expect(await page.getByRole('slider').inputValue()).toBe('2')
+      expect((await state()).lagMs).toBe(20)
+    })
+
     test('on a phone, the first screen has the photos and names the policy', async () => {
       const viewport = { width: 390, height: 664 }
       const page = await newPage({ viewport })
@@ -436,6 +445,8 @@ describe('a failover', () => {
     expect((await promote()).status).toBe(409)
     await expectPostToWait(0)
     expect((await promoted).status).toBe(200)
+    const { story, blocked } = (await state()).failover
+    expect(`${story} ${blocked}`).not.toMatch(/coming back.*coming back/)
     const { writes, ownReads } = await tidemarkScore()
     await expect.poll(async () => (await tidemarkScore()).writes, POLL).toBeGreaterThan(writes + 3)
     await expect.poll(async () => (await tidemarkScore()).ownReads, POLL).toBeGreaterThan(ownReads + 3)
@@ -486,6 +497,29 @@ describe('presets', () => {
     }
     demo.kill('SIGINT')
     await once(demo, 'exit')
+  })
+
+  test('with the session cache, the page after each post comes from memory, with the earlier photos', async () => {
+    const { demo, url } = await startDemo('--lag', '60000', '--preset', 'write-through-cache')
+    onTestFinished(async () => {
+      demo.kill('SIGINT')
+      await once(demo, 'exit')
+    })
+    await fetch(`${url}/settings`, { method: 'POST', body: new URLSearchParams({ policy: 'tidemark' }) })
+    const author = new Browser(url, NO_SIGNAL)
+    await author.get('/me')
+
+    const captions: string[] = []
+    async function post(): Promise<string> {
+      captions.unshift(`Photo ${captions.length}`)
+      const page = await author.post('/photos', { caption: captions[0]! })
+      expect(page.match(/Photo \d+(?=<\/span>)/g)).toEqual(captions.slice(0, 12))
+      return page
+    }
+
+    // The first reads bypass the cache while the catalog is checked.
+    await expect.poll(post, POLL).toContain('served from <b>memory</b>')
+    await expect.poll(post, POLL).toContain('served from <b>memory</b>')
   })
 
   test('an unknown preset is refused, and the error lists all presets', async () => {

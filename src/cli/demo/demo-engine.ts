@@ -56,6 +56,7 @@ const mysql: DemoEngine = {
     listener: handler =>
       policy.listener((req, res, store) =>
         handler(req, res, {
+          ...store,
           write: (sql, values) => store.write(forMysql(sql), values),
           read: (sql, values, cache) => store.read(forMysql(sql), values, cache),
         }),

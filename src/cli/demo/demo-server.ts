@@ -3,10 +3,11 @@ import type { Backend } from './backend.js'
 import { dashboardHandler } from './demo-dashboard.js'
 import { explainRead } from './explain-read.js'
 import { MAX_LAG_MS } from './lagging-cluster.js'
+import { LastProfiles } from './last-profiles.js'
 import { pageFile } from './page-file.js'
 import type { DemoState } from './pages.js'
 import { demoPage } from './pages.js'
-import { photoRoutes } from './photo-app.js'
+import { type PhotoRow, photoRoutes } from './photo-app.js'
 import type { Policy } from './policies.js'
 import { PRESET_NAMES, presetNamed } from './presets.js'
 import { readForm, send, sendHtml, sendText } from './respond.js'
@@ -82,11 +83,13 @@ export class DemoServer {
 
   #photoListener(policy: Policy<PolicyName>): Handler {
     const primary = () => this.#backend.clusterOf(policy.name).primary
+    const lastProfiles = new LastProfiles<PhotoRow>()
     return policy.listener((req, res, store) =>
       photoRoutes[routeOf(req)]!(req, res, store, {
         policy: policy.name,
         scoreboard: this.scoreboard,
         primary,
+        lastProfiles,
         explain: route => explainRead(policy.name, route, primary()),
       }),
     )

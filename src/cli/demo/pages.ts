@@ -57,6 +57,9 @@ const ABOUT: Readonly<Record<PolicyName, { readonly title: string; readonly text
 /** The slider's values. Commit wait behaves differently below and above 100 ms, so the steps are finer there. */
 const LAG_STOPS = [0, 10, 20, 30, 50, 75, 100, 150, 200, 300, 500, 800, 1_000, 1_500, 2_000, 3_000]
 
+/** A lag at which commit wait keeps its reads on the replicas. One of `LAG_STOPS`. */
+const LOW_LAG_MS = 20
+
 /**
  * The demo's main page. A script in the browser fills its two panels: the author's profile, and the feed that a follower sees.
  */
@@ -75,6 +78,7 @@ export function demoPage({ policy, lagMs, preset, nodes, primary, down, failover
 <form id="controls" class="controls">
   <label class="lag">Replicas lag by <input type="range" name="lag" autocomplete="off" min="0" max="${stops.length - 1}" value="${stops.indexOf(lagMs)}" data-stops="${stops.join()}">
     <output id="lag-value">${lagText(lagMs)}</output></label>
+  <button type="button" id="low-lag" value="${LOW_LAG_MS}">Low lag: ${lagText(LOW_LAG_MS)}</button>
   <label><input type="checkbox" id="auto-post" checked> Auto-post</label>
   <label><input type="checkbox" id="take-turns" checked> Modes take turns</label>
   <label>Pattern <select name="preset" autocomplete="off">${presetMenu(preset).map(

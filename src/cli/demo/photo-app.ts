@@ -4,6 +4,7 @@
  */
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Html } from './html.js'
+import type { LastProfiles } from './last-profiles.js'
 import { outageOf } from './outage.js'
 import { failurePage, feedPage, type LossTexts, type Photo, profilePage, type Shown } from './pages.js'
 import type { ReadRoute, ServedRows, Store } from './policies.js'
@@ -13,9 +14,11 @@ import { authorOf, type LastPost, MAX_CAPTION_LENGTH, rememberPost, visitorOf } 
 
 /** Photos on a page. */
 const PAGE_SIZE = 12
+/** The key of an author's profile in her session cache. */
+const PROFILE_KEY = 'profile'
 const LOST_IN_FAILOVER: LossTexts = { verdict: 'Your photo was lost in the failover', tile: 'possibly lost' }
 
-interface PhotoRow extends Photo {
+export interface PhotoRow extends Photo {
   readonly id: number
   readonly author: string
 }
@@ -36,6 +39,8 @@ export interface PhotoAppContext {
   readonly lossTexts?: LossTexts
   /** Returns the profile's sentence about which server answered, and why. Default: it has none. */
   readonly explain?: (route: ReadRoute) => string
+  /** Lets a post fill the session cache. Default: only reads fill it. */
+  readonly lastProfiles?: LastProfiles<PhotoRow>
 }
 
 export type Route = (req: IncomingMessage, res: ServerResponse, store: Store, context: PhotoAppContext) => Promise<void>
@@ -57,8 +62,22 @@ async function postPhoto(req: IncomingMessage, res: ServerResponse, store: Store
   const written = await answered(() => store.write<{ id: number }>(sql, [author, caption]), 'Your post failed', res, context)
   if (written === undefined) return
   scoreboard.wrote(policy, performance.now() - startedAt)
-  rememberPost(res, { policy, id: written[0]!.id, caption, reportedLost: false })
+
+  const { id } = written[0]!
+  cacheProfile(req, { id, author, caption }, store, context)
+  rememberPost(res, { policy, id, caption, reportedLost: false })
   redirect(res, context.profile ?? 'me')
+}
+
+/** Puts the author's next profile into the session cache, unless the last one that she saw lacks her previous post. */
+function cacheProfile(req: IncomingMessage, posted: PhotoRow, store: Store, { lastProfiles, primary }: PhotoAppContext) {
+  const earlier = lastProfiles?.take(posted.author, primary?.())
+  const { lastPost } = visitorOf(req)
+  if (earlier === undefined || (lastPost !== undefined && isMissing(lastPost, posted.author, earlier))) return
+
+  // A read that ran during the post may already show the new photo.
+  const others = earlier.filter(({ id }) => id !== posted.id)
+  store.put?.(PROFILE_KEY, [posted, ...others].slice(0, PAGE_SIZE))
 }
 
 /** Reads the caption from the visitor's form. If it is empty or too long, tells the visitor, and resolves to `undefined`. */
@@ -73,7 +92,14 @@ export async function captionOf(req: IncomingMessage, res: ServerResponse): Prom
 async function showProfile(req: IncomingMessage, res: ServerResponse, store: Store, context: PhotoAppContext) {
   const author = authorOf(req, res)
   const sql = `select id, author, caption from ${context.table ?? 'photos'} where author = $1 order by id desc limit $2`
-  await show(req, res, context, () => store.read<PhotoRow>(sql, [author, PAGE_SIZE], 'profile'), profilePage)
+
+  async function read() {
+    const primary = context.primary?.()
+    const served = await store.read<PhotoRow>(sql, [author, PAGE_SIZE], PROFILE_KEY)
+    context.lastProfiles?.remember(author, served.rows, primary)
+    return served
+  }
+  await show(req, res, context, read, profilePage)
 }
 
 async function showFeed(req: IncomingMessage, res: ServerResponse, store: Store, context: PhotoAppContext) {

@@ -16,6 +16,8 @@ export interface Store {
    * may come from the reader's own cache in memory.
    */
   read<R extends object>(sql: string, values: readonly unknown[], cache?: string): Promise<ServedRows<R>>
+  /** After a write, stores the rows that a read with this `cache` key would return. Absent if the policy has no cache. */
+  put?(cache: string, rows: readonly object[]): void
 }
 
 /** Where a read ran. Only a read through Tidemark has an outcome and a token. */

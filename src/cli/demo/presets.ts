@@ -30,8 +30,7 @@ export const ABOUT_PRESET: Readonly<Record<PresetName, string>> = {
   'token-fence': 'Reads wait up to a second for a replica that has the author’s posts; then the primary serves.',
   quorum:
     'A post succeeds when a majority of the servers has it, and reads query a majority. If replicas lag by a second, posts fail.',
-  'write-through-cache':
-    'After a post, the author’s profile comes from the primary once, then from memory (green), until a replica has the post.',
+  'write-through-cache': 'After a post, the author’s profile comes from memory (green), until a replica has the post.',
   'fence-on-write':
     'A post returns when every server has it, or after a second. While a server is down, each post takes a second.',
   fastest: 'A post gives the author a token. A replica serves her once it has reached that position.',

@@ -86,6 +86,7 @@ export function throughTidemark(db: ToolDatabase, cookieName = 'tidemark'): (han
           const mayLack = outcome.possiblyLost || outcome.fallback === 'other-region'
           return { rows: rowsIn(result), node: outcome.node, mayLack, outcome, token: tokenPosition(db, session) }
         },
+        put: (cache, rows) => session.put(cache, rows),
       })
     })
 }

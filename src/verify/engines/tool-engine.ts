@@ -75,7 +75,7 @@ export interface Queryable<Options = never> {
 
 export interface ToolSession extends Session, Queryable<{ readonly cache?: string; readonly timeoutMs?: number }> {
   transaction<T>(work: (transaction: Queryable) => Promise<T>, options?: ToolTransactionOptions): Promise<T>
-  put(key: string, row: Record<string, unknown>): void
+  put(key: string, value: object): void
   run<T>(work: () => T): T
 }
 

@@ -53,6 +53,7 @@ find('#policies').addEventListener('change', event => {
 lag.addEventListener('input', () => showLag(lagStops[lag.value]))
 // The numbers so far belong to the old lag.
 lag.addEventListener('change', () => change({ lagMs: lagStops[lag.value], reset: '1' }))
+find('#low-lag').addEventListener('click', event => change({ lagMs: event.target.value, reset: '1' }))
 find('#reset').addEventListener('click', () => change({ reset: '1' }))
 preset.addEventListener('change', () => {
   takeTurns.checked = false
