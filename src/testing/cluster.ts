@@ -208,6 +208,10 @@ export class Cluster {
    * continues to do so. To wait until all follow, call `caughtUp`.
    *
    * This does not stop the old primary. If it is running, there are two primaries, until `rejoin` makes it a replica.
+   *
+   * On PostgreSQL, a replica that has received more of the log than the promoted one cannot follow it, and even an idle
+   * primary writes to its log. So first call `pauseReceiver` on the other replicas, and then `caughtUp` on the successor.
+   * Call `resumeReceiver` once the old primary is dead or the successor is promoted.
    */
   async promote(node: string, options: PromoteOptions = {}): Promise<void> {
     const timeoutMs = timeoutOf('promote()', options, { repoint: FLAG })
