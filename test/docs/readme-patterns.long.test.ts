@@ -1,13 +1,14 @@
 /** Runs the README's program with each pattern's diff in docs/advanced/strategies.md, and the servers that open the other guides. */
-import { spawn } from 'node:child_process'
-import { readFileSync } from 'node:fs'
+import { execFile, spawn } from 'node:child_process'
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { promisify } from 'node:util'
 import { CookieJar } from 'tough-cookie'
 import { afterAll, beforeAll, beforeEach, expect, onTestFinished, test } from 'vitest'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { freePort } from '../../src/testing/network/free-port.js'
 import { SECRET } from '../support/database.js'
-import { PROJECT } from './compiled-blocks.js'
+import { CompiledBlocks, PROJECT } from './compiled-blocks.js'
 
 const README = readFileSync(join(PROJECT, 'README.md'), 'utf8')
 const STRATEGIES = readFileSync(join(PROJECT, 'docs/advanced/strategies.md'), 'utf8')
@@ -64,8 +65,9 @@ async function start(program: string, { replicas = ['replica-1'], firstPage = '/
 
   const url = `http://127.0.0.1:${env.PORT}${firstPage}`
   const jar = new CookieJar()
-  async function send(method: string): Promise<Response> {
-    const response = await fetch(url, { method, redirect: 'manual', headers: { cookie: await jar.getCookieString(url) } })
+  async function send(method: string, path = firstPage): Promise<Response> {
+    const headers = { cookie: await jar.getCookieString(url) }
+    const response = await fetch(new URL(path, url), { method, redirect: 'manual', headers })
     for (const cookie of response.headers.getSetCookie()) await jar.setCookie(cookie, url)
     return response
   }
@@ -74,6 +76,33 @@ async function start(program: string, { replicas = ['replica-1'], firstPage = '/
   await expect.poll(photos).toEqual([])
   return { url, send, photos, post: async () => (await send('POST')).status }
 }
+
+test("the README's commands run as one block", async () => {
+  mkdirSync(join(PROJECT, '.tmp'), { recursive: true })
+  const cwd = mkdtempSync(join(PROJECT, '.tmp', 'trial-'))
+  onTestFinished(() => rmSync(cwd, { recursive: true }))
+  symlinkSync(join(PROJECT, 'examples'), join(cwd, 'examples'))
+  writeFileSync(join(cwd, 'app.mjs'), programOf('README.md'))
+
+  const PORT = String(await freePort())
+  const commands = /```sh\n(# Start a primary.*?)```/s.exec(README)![1]!.replaceAll(':3000', `:${PORT}`)
+  const script = `trap 'kill $(jobs -p) || true' ERR\n${commands}`
+  const { stdout } = await promisify(execFile)('bash', ['-ec', script], { cwd, env: { ...process.env, PORT } })
+
+  // Whether the last page lacks its photo depends on timing. docs.long.test.ts shows that with a paused replica.
+  const [before, withToken, withoutToken] = stdout.match(/\[.*?\]/g)!.map(page => JSON.parse(page))
+  expect([before, withToken, withoutToken]).toEqual([[], [{ id: 1, ...PHOTO }], expect.any(Array)])
+})
+
+test('with each pattern, the program is strict TypeScript', async () => {
+  const blocks = ['Sticky reads', 'Quorums', 'Session cache', 'Write policies'].map(
+    (pattern, index) => ({ document: 'strategies.md', kind: 'no-run', line: index + 1, code: programWith(pattern) }) as const,
+  )
+  const compiled = await CompiledBlocks.compile(blocks)
+  onTestFinished(() => compiled.remove())
+
+  expect(blocks.flatMap(block => compiled.errors(block))).toEqual([])
+})
 
 test('Sticky reads: the author sees a photo that the replica lacks', async () => {
   const { post, photos } = await start(programWith('Sticky reads'))
@@ -104,13 +133,16 @@ test("Quorums: everybody sees a write on the README's two servers, at the lag th
 })
 
 test('Session cache: the next page comes from memory', async () => {
-  expect(/^\$ curl.*/m.exec(README)![0], "the README's first request keeps its cookies too").toContain('-c jar')
-  const { post, send } = await start(programWith('Session cache'))
+  expect(/curl .*/.exec(README)![0], "the README's first request keeps its cookies too").toContain('-c jar')
+  await cluster.query('primary', 'alter table photos add id serial')
+  onTestFinished(async () => void (await cluster.query('primary', 'alter table photos drop id')))
+  await cluster.caughtUp()
+  const { send } = await start(programWith('Session cache'))
   await cluster.pause('replica-1')
 
-  expect(await post()).toBe(303)
-  const page = await send('GET')
-  expect([page.headers.get('Tidemark-Freshness'), await page.json()]).toEqual(['cached', [PHOTO]])
+  const { headers } = await send('POST')
+  const page = await send('GET', headers.get('location')!)
+  expect([page.headers.get('Tidemark-Freshness'), await page.json()]).toEqual(['cached', [{ ...PHOTO, id: 1 }]])
 })
 
 test('Write policies: the lagging replica has the photo when the POST returns', async () => {
