@@ -24,6 +24,7 @@ const MAIN_THREAD_MS: Column<SharedSeries> = [
   (own, all) => milliseconds(mainThreadOf(own, all, 'moderate').msPerRequest),
 ]
 const POLLING: Column<SharedSeries> = ['Polling, ms/s', (own, all) => milliseconds(pollingOf(own, all))]
+const PRIMARY_SHARE: Column = ["Primary's CPU", (own, all) => percent(primaryShareOf(own, all))]
 const PRIMARY_MS: Column = ['Primary, ms', ({ alone }) => milliseconds(alone.primaryMs)]
 const MEMORY: Column = ['Peak memory, MB', ({ alone }) => count(alone.peakMb)]
 const LATENCY: readonly Column[] = [
@@ -37,7 +38,7 @@ const OUTCOMES: readonly Column[] = [
   ['Errors', own => count(sum(samplesOf(own).map(({ errors }) => errors.length)))],
 ]
 const ALONE: readonly Column[] = [
-  ["Primary's CPU", (own, all) => percent(primaryShareOf(own, all))],
+  PRIMARY_SHARE,
   PRIMARY_MS,
   ['Other threads, ms', ({ alone }) => milliseconds(alone.otherThreadsMs)],
   MEMORY,
@@ -53,7 +54,7 @@ export function savingSentence({ series }: Result): string {
   const price = `${percent(addedShare)} more CPU on the application's main thread`
   const writes = missed === 0 ? '' : `, but users missed ${missed} of their own writes`
   return [
-    `In [our benchmark](docs/performance.md#what-the-application-pays) of Unleash, an open source feature flag server, Tidemark with one replica`,
+    `In [our benchmark](docs/performance.md#what-the-application-pays) of Unleash, an open source feature flag server, Tidemark with one replica and ${lagOf(LAGS_MS.low)}`,
     `**${saving},** at the price of ${price}${writes}.`,
   ].join('\n')
 }
@@ -67,7 +68,7 @@ export function costs(result: Result): string {
   const { series, rate } = result
   return [
     tableOf("Main thread's CPU", series, ratioColumns(rate), isCurrent),
-    tableOf(`At ${rate} requests/s`, series, [PRIMARY_MS, MAIN_THREAD_MS, ...LATENCY, MEMORY], isCurrent),
+    tableOf(`At ${rate} requests/s`, series, [PRIMARY_SHARE, PRIMARY_MS, MAIN_THREAD_MS, ...LATENCY, MEMORY], isCurrent),
     legend(result),
   ].join('\n\n')
 }
@@ -101,5 +102,6 @@ function legend({ series }: Result): string {
   return [
     `Ratios are relative to plain Knex and include polling, ± one standard error of ${moderate.length} rounds (${full.length} at full speed).`,
     'The milliseconds of the primary and of threads are CPU time per request. The control repeats the first row, so its difference is noise.',
+    "Unlike the milliseconds, the percentage of the primary's CPU is corrected for the machine's speed during each run.",
   ].join('\n')
 }
