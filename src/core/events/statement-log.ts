@@ -31,8 +31,9 @@ export class LoggedStatement {
   /** Why a read ran on the primary. */
   reason: PrimaryReason | undefined
   hasFailed = false
+  /** Names the request or the client. */
+  origin: string | undefined
   readonly #clock: Clock
-  readonly #origin: string | undefined
   readonly #text: string
   readonly #startedAt: number
   #server: string | undefined
@@ -40,10 +41,10 @@ export class LoggedStatement {
   #answeredAt: number | undefined
   #heldSince: number | undefined
 
-  /** `origin` names the request or the client. Neither it nor `text` may contain values. */
+  /** Neither `origin` nor `text` may contain values. */
   constructor(clock: Clock, origin: string | undefined, text: string, startedAt = clock.now()) {
     this.#clock = clock
-    this.#origin = origin
+    this.origin = origin
     this.#text = text
     this.#startedAt = startedAt
   }
@@ -115,7 +116,7 @@ export class LoggedStatement {
     const notes = [this.reason, waitedMs >= MIN_WAIT_MS && `waited ${duration(waitedMs)}`, this.hasFailed && 'failed']
 
     const columns = [
-      printable(this.#origin ?? '-').padEnd(11),
+      printable(this.origin ?? '-').padEnd(11),
       printable(this.#server ?? '-').padEnd(9),
       duration(now - this.#startedAt).padStart(8),
       notes.filter(Boolean).join(', ').padEnd(6),

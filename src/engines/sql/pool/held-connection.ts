@@ -20,6 +20,7 @@ import { isStream, type SqlStatements } from '../send/statements.js'
 import { consequencesOf } from '../statement/consequences.js'
 import { NeedsPrimaryError, whyPrimary } from '../statement/needs-primary-error.js'
 import type { Input, NodeOf, SqlTypes, Values } from '../statement/sql-types.js'
+import { TransactionWrites } from './transaction-writes.js'
 
 /** A lease whose `release` keeps the connection, and only notes whether it may be used again. */
 export type Kept<T extends SqlTypes> = T['lease'] & { isSpoiled: boolean }
@@ -58,6 +59,8 @@ export interface StatementResult<R> {
 
 export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = Kept<T>> {
   readonly transaction: Transaction<T['lease'], K>
+  /** @internal */
+  readonly writes: TransactionWrites
   protected readonly target: NodeOf<T>
   /**
    * For `send` to set, if the statement has run into its time-out. The caller gets this error even after a success: a
@@ -71,6 +74,7 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
 
   constructor(transaction: Transaction<T['lease'], K>, statements: SqlStatements<T>) {
     this.transaction = transaction
+    this.writes = new TransactionWrites(transaction, statements.frequentWrites, statements.executor.log)
     this.target = statements.executor.targetOf(transaction.node)
     this.#statements = statements
     this.#standsIn = transaction.onPrimary && transaction.reads.outcome !== undefined
@@ -200,6 +204,7 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
     const outcome = await this.transaction.run(step, plan => this.#noteSent(statement, this.send(statement, plan)))
     this.ended(classified, outcome)
     this.#noteServed(statement, text, outcome)
+    this.writes.note(statement, step, text, outcome)
     if (outcome.error !== undefined) throw outcome.error
     const { timeout } = this
     if (timeout === undefined) return outcome
@@ -218,7 +223,9 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
     const step = this.#stepOf(statement, undefined, false)
     const outcome = await this.transaction.stream(step, onEnd => this.#noteSent(statement, send(onEnd)))
     this.ended(statement.classified, outcome)
-    this.#noteServed(statement, this.#statements.textOf(statement.input), outcome)
+    const text = this.#statements.textOf(statement.input)
+    this.#noteServed(statement, text, outcome)
+    this.writes.note(statement, step, text, outcome)
     if (outcome.error !== undefined) return outcome.error
     if (step.consequences?.getsPolicy === 'in-transaction') return undefined
 

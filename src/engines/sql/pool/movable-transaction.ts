@@ -106,6 +106,7 @@ export class MovableTransaction<T extends SqlTypes> {
     if (!isEnd && this.#hasRead && !this.#primaryHasAllSeen)
       throw new NotServedError('what this transaction has read', ['another server has become the primary'], 0)
     const options = { signal: next.options.signal }
+    primary.writes.takeOver(this.#replica.writes)
     for (const statement of isEnd ? this.#carried.slice(0, 1) : this.#carried)
       await primary.query({ ...statement, scope: 'primary', options, reason, isOwn: true })
     if (this.#hasRead && !isEnd) await primary.fixModes(options)

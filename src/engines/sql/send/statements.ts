@@ -28,6 +28,7 @@ import { logLongRead } from '../statement/skim.js'
 import type { Input, NodeOf, SqlTypes, Values } from '../statement/sql-types.js'
 import { BeginDeferral } from './begin-deferral.js'
 import { DryRunRefusals } from './dry-run-refusals.js'
+import { FrequentWrites } from './frequent-writes.js'
 import { countIfMoved } from './moved-reads.js'
 import { OpenWork } from './open-work.js'
 import type { Opening } from './opening.js'
@@ -81,6 +82,8 @@ export abstract class SqlStatements<T extends SqlTypes> {
   abstract readonly classifier: Classifier<T['classified']>
   /** The most frequent reads on the primary. */
   readonly reasons = new PrimaryStatements(text => this.withoutValues(text))
+  /** @internal */
+  readonly frequentWrites = new FrequentWrites(text => this.withoutValues(text))
   /** @internal Set with the option `deferBegin`. */
   deferral: BeginDeferral | undefined
   /** @internal */
@@ -360,6 +363,7 @@ export abstract class SqlStatements<T extends SqlTypes> {
         : undefined,
       onServed: isRead ? outcome => this.#onServed(scope, statement, outcome) : undefined,
       onHeld: options.logEntry?.noteHeld,
+      onRecorded: typeof scope === 'object' ? () => this.frequentWrites.addSingle(scope, classified, statement.text) : undefined,
       own: options.cache === undefined ? undefined : this.ownRows(options.cache),
     })
     if (isRead || options.side !== 'replica') return sent
