@@ -294,7 +294,7 @@ describe('the page', () => {
 
     test('a button sets a low lag, and moves the slider', async () => {
       const page = await openStopped('commit wait')
-      await page.getByRole('button', { name: 'Low lag' }).click()
+      await page.getByRole('button', { name: 'Try 20 ms' }).click()
 
       await expect.poll(() => page.locator('#lag-value').innerText()).toBe('20 ms')
       expect(await page.getByRole('slider').inputValue()).toBe('2')

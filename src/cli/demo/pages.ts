@@ -78,7 +78,7 @@ export function demoPage({ policy, lagMs, preset, nodes, primary, down, failover
 <form id="controls" class="controls">
   <label class="lag">Replicas lag by <input type="range" name="lag" autocomplete="off" min="0" max="${stops.length - 1}" value="${stops.indexOf(lagMs)}" data-stops="${stops.join()}">
     <output id="lag-value">${lagText(lagMs)}</output></label>
-  <button type="button" id="low-lag" value="${LOW_LAG_MS}">Low lag: ${lagText(LOW_LAG_MS)}</button>
+  <button type="button" id="low-lag" value="${LOW_LAG_MS}">Try ${lagText(LOW_LAG_MS)}</button>
   <label><input type="checkbox" id="auto-post" checked> Auto-post</label>
   <label><input type="checkbox" id="take-turns" checked> Modes take turns</label>
   <label>Pattern <select name="preset" autocomplete="off">${presetMenu(preset).map(
