@@ -1,8 +1,10 @@
 /** What a `Transaction` is made from: its connection, and how the ladder has routed it. */
 import type { Outcome } from '../events/outcome.js'
-import type { Lease } from '../execution/engine.js'
-import type { NodeLease } from '../execution/execution-context.js'
+import type { EngineNode, Lease } from '../execution/engine.js'
+import type { ExecutionContext, NodeLease } from '../execution/execution-context.js'
 import type { InFlight, Use } from '../execution/in-flight.js'
+import { checkPrimary } from '../execution/node-errors.js'
+import { Reroute } from '../routing/reroute.js'
 import type { Bookmark } from '../session/bookmark.js'
 import type { ScopeId } from '../token/scope.js'
 import type { TransactionLink } from './transaction-steps.js'
@@ -35,4 +37,27 @@ export function keepLease<L extends Lease, K extends L>(
   const kept = link.keep(lease)
   node.noteWorkStarted()
   return { node, lease, kept, use: inFlight.enter(node, kept, false) }
+}
+
+/**
+ * Checks that the primary answers, before a read-only transaction begins there only for a floor that is not worth waiting for
+ * (`Floors.leavesSilentPrimary`). A single read is cut when the next poll fails, and moves to a replica. A transaction cannot leave
+ * the primary, so it waits for that poll first. If this rejects, it has released the connection.
+ */
+export async function confirmPrimary<L extends Lease, K extends L>(
+  connection: KeptLease<L, K>,
+  { context, inFlight }: { readonly context: ExecutionContext<L, EngineNode<L>>; readonly inFlight: InFlight<L> },
+  signal: AbortSignal | undefined,
+): Promise<KeptLease<L, K>> {
+  const { node, lease, use } = connection
+  try {
+    await checkPrimary(context, signal)
+    if (context.cluster.writable && use.successor === undefined) return connection
+    throw new Reroute('unreachable')
+  } catch (error) {
+    node.noteWorkEnded()
+    inFlight.leave(use)
+    lease.release()
+    throw error
+  }
 }
