@@ -16,7 +16,7 @@ export const NEXT_PAGE_MUTANTS: readonly SourceMutant[] = [
     ['other-user-floor-moves', 'issuedBefore(content.issuedAt, seenAt)', 'Infinity', seesRow(SWITCH)],
     [
       'other-user-floor-stays',
-      '!includesHistory(own, history)',
+      '!includesHistory(own, { ...history, reads: Position.zero })',
       'true',
       ofOther('sets no floor once the user has a later position'),
     ],

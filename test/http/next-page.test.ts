@@ -90,6 +90,54 @@ describe.each([
     expect(await shop.page()).toMatchObject({ node: 'b', guarantee: 'eventual' })
   })
 
+  test('a read-only transaction leaves a silent primary', async () => {
+    const shop = await shopOfTwoTeams()
+    const readInTransaction = async () => {
+      const { session, run } = shop.open('GET')
+      await run(() => session.transaction(transaction => transaction.read(['order']), { readOnly: true }))
+      return session.lastOutcome
+    }
+    await flow(shop)
+    expect(await readInTransaction()).toMatchObject({ node: 'a' })
+    await shop.pass(1_000)
+    shop.cluster.freeze('a')
+
+    expect(await readInTransaction()).toMatchObject({ node: 'b', guarantee: 'eventual' })
+  })
+
+  test("a job's token shows the row, and leaves a silent primary", async () => {
+    const shop = await shopOfTwoTeams()
+    const worker = await shop.startProcess('worker')
+    const job = async () => {
+      const { session, run } = shop.open('GET')
+      const ofJob = worker.session(session.token())
+      const [row] = await run(() => findOrder(ofJob))
+      return { order: row.value, ...ofJob.lastOutcome }
+    }
+    await flow(shop)
+    await shop.page()
+    expect(await job()).toMatchObject({ order: 'changed' })
+    await shop.pass(1_000)
+    shop.cluster.freeze('a')
+
+    expect(await job()).toMatchObject({ node: 'b', guarantee: 'eventual' })
+  })
+
+  test('a chain of tokens does not renew the floor', async () => {
+    const shop = await shopOfTwoTeams()
+    await flow(shop)
+    const { session: request, run } = shop.open('GET')
+
+    let session = request
+    for (let step = 0; step < 3; step++) {
+      shop.cluster.resumeReplay('b')
+      await shop.placeOrder(`step ${step}`)
+      session = shop.db.session(session.token())
+      await run(() => findOrder(session))
+    }
+    expect(session.lastOutcome).toMatchObject({ node: 'b', guarantee: 'read-your-writes' })
+  })
+
   test('the floor outlasts the token cookies', async () => {
     const shop = await shopOfTwoTeams({}, true)
     await flow(shop)
@@ -132,6 +180,72 @@ describe("another user's token", () => {
 
     expect(await page()).toMatchObject({ order: 'changed' })
   })
+})
+
+describe.each(['read-your-writes', 'monotonic-reads'])('a person who visits two teams with %s', guarantee => {
+  async function twoTabs(client: VisitorOptions) {
+    const shop = await newShop({ guarantee, store: memoryTokenStore() }, client)
+    const tab = (team: string) => {
+      shop.visitor.user = team
+      return shop.page()
+    }
+    const teammateWrites = (value: string) =>
+      shop.submit(() => shop.db.session(undefined, { user: 'busy' }).write([['order', value]]), { method: 'GET', status: 200 })
+    const catchUp = async () => {
+      shop.cluster.resumeReplay('b')
+      await shop.pass(1_000)
+      shop.cluster.pauseReplay('b')
+    }
+    return { ...shop, tab, teammateWrites, catchUp }
+  }
+
+  describe.each([...CLIENTS, ['a browser that is identified later', { identifiesLater: true }]])('as %s', (_, client) => {
+    test.each([
+      ['busy', 'quiet'],
+      ['quiet', 'busy'],
+    ])('reads the quiet team from a replica, after opening %s first', async (...teams) => {
+      const { tab, teammateWrites, catchUp } = await twoTabs(client)
+      const served = []
+      for (let round = 0; round < 6; round++) {
+        await teammateWrites(`round ${round}`)
+        for (const team of teams) {
+          const { order, node } = await tab(team)
+          if (team === 'busy') expect(order).toBe(`round ${round}`)
+          else served.push(node)
+        }
+        await catchUp()
+      }
+      expect(served.slice(2)).toEqual(['b', 'b', 'b', 'b'])
+    })
+
+    test('still sees her own write as the other team', async () => {
+      const { tab, teammateWrites, catchUp, submit } = await twoTabs(client)
+      for (const team of ['busy', 'quiet', 'busy', 'quiet', 'busy']) await tab(team)
+      await catchUp()
+
+      await submit(async session => {
+        await changeOrder(session)
+        await session.ready()
+      })
+      expect(await tab('quiet')).toMatchObject({ order: 'changed' })
+
+      await teammateWrites('paid')
+      await tab('busy')
+      expect((await tab('quiet')).order).toMatch(/changed|paid/)
+    })
+  })
+})
+
+test("a client of one user keeps another device's write in its token, for routes that name no user", async () => {
+  const shop = await newShop({ store: memoryTokenStore() }, { user: 'ann' })
+  await shop.page()
+  shop.cluster.resumeReplay('b')
+  await shop.placeOrder('paid')
+  await shop.submit(() => changeOrder(shop.db.session(undefined, { user: 'ann' })), { method: 'GET', status: 200 })
+  await shop.page()
+
+  shop.visitor.user = undefined
+  expect(await shop.page()).toMatchObject({ order: 'changed' })
 })
 
 describe('a logout that wrote', () => {

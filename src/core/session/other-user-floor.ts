@@ -9,8 +9,12 @@
  *
  * **What is sound.** The token was issued after its writes, so its time sets a floor, as a redirect's does (`redirect-floor.ts`).
  * New tokens need not inherit that floor, because the client keeps the other user's token.
+ *
+ * **Only writes count.** Monotonic reads issue a token for each page. If that renewed the floor, two tabs would keep each other on
+ * the primary. For the same reason, teammates' writes stay out of such a client's tokens (`ClientTokens`).
  */
-import { type History, includesHistory } from '../token/history.js'
+import { Position } from '../position/position.js'
+import { allWrites, EMPTY_HISTORY, type History, includesHistory, joinHistories } from '../token/history.js'
 import type { TokenContent } from '../token/layout.js'
 import { issuedBefore } from './redirect-floor.js'
 
@@ -21,10 +25,21 @@ export interface OtherUserToken {
   readonly seenAt: number
 }
 
-/** The time of the floor, in milliseconds since 1970. `undefined`: the user's `own` positions include all of the tokens. */
+/** The time of the floor, in milliseconds since 1970. `undefined`: the user's `own` positions include the tokens' writes. */
 export function otherUserFloor(tokens: readonly OtherUserToken[], own: History): number | undefined {
   const times = tokens
-    .filter(({ content: { history } }) => history.uncertain || !includesHistory(own, history))
+    .filter(({ content: { history } }) => history.uncertain || !includesHistory(own, { ...history, reads: Position.zero }))
     .map(({ content, seenAt }) => Math.max(issuedBefore(content.issuedAt, seenAt), content.history.lateUntil ?? 0))
   return times.length === 0 ? undefined : Math.max(...times)
+}
+
+/**
+ * Adds the other users' writes that the user's own monotonic reads have seen, so that they need no floor. Monotonic reads need
+ * these positions anyway. As writes, they also hold for a read with another guarantee.
+ */
+export function withWritesSeen(tokens: readonly OtherUserToken[], own: History): History {
+  if (own.uncertain) return own
+
+  const seen = tokens.map(({ content }) => allWrites(content.history)).filter(writes => own.reads.includes(writes))
+  return seen.reduce((history, writes) => joinHistories(history, { ...EMPTY_HISTORY, writes }), own)
 }

@@ -3,7 +3,7 @@
 import type { Session } from '../../core/session/session.js'
 import { checkDatabase } from '../../core/support/check-database.js'
 import { EMPTY_HISTORY, sameHistory } from '../../core/token/history.js'
-import { listItems, TOKEN_HEADER } from '../protocol/carrier.js'
+import { listItems, readToken, TOKEN_HEADER } from '../protocol/carrier.js'
 import { EXPIRED_HEADER, expiredNoteFor } from '../protocol/expired-note.js'
 import { checkHeader, checkOrigins } from '../protocol/origins.js'
 import { mayWrite } from '../request/request-facts.js'
@@ -74,11 +74,11 @@ export function betweenServices(db: { readonly currentSession: Session | undefin
     const note = expiredNoteFor(session, token)
     try {
       const answer = await send({ [header]: token, ...(note && { [EXPIRED_HEADER]: note }) })
-      acceptAnswer(session, answer, header, mayWrite(method))
+      await acceptAnswer(session, answer, header, mayWrite(method))
       return answer
     } catch (error) {
       // Some clients reject when the status is an error, and put the answer into the error.
-      acceptAnswer(session, (error as { readonly response?: unknown } | undefined)?.response, header, mayWrite(method))
+      await acceptAnswer(session, (error as { readonly response?: unknown } | undefined)?.response, header, mayWrite(method))
       throw error
     }
   }
@@ -110,13 +110,30 @@ export function betweenServices(db: { readonly currentSession: Session | undefin
 /** Status codes by which a gateway reports that it lost the answer of the service behind it. */
 const ANSWER_LOST = [502, 504]
 
-function acceptAnswer(session: Session, answer: unknown, header: string, isWrite: boolean): void {
+/** Resolves when the token store has the service's writes. Never rejects. */
+async function acceptAnswer(session: Session, answer: unknown, header: string, isWrite: boolean): Promise<void> {
   const { headers, status, statusCode } = (answer ?? {}) as Partial<Record<'headers' | 'status' | 'statusCode', unknown>>
   const tokens = listItems(headerValue(headers, header))
   const isLost = headers === undefined || ANSWER_LOST.includes(Number(status ?? statusCode))
   if (tokens.length > 0) session.merge(...tokens)
   else if (isWrite && isLost) session.causal.doubt()
   if (tokens.length > 0 || (isWrite && isLost)) session.reportWrite(isWrite)
+
+  if (shouldSettle(session, tokens)) await session.settleByPrimary()
+  await session.storing
+}
+
+/**
+ * Usually a read makes an uncertain session certain. A gateway that never reads would return the uncertainty to its client, and
+ * pass it to the service with every later call. The service's token cannot settle it, because the service may have refused ours.
+ * So the gateway queries the primary's position itself, once a certain token suggests that the primary answers.
+ */
+function shouldSettle({ history, needs, user, clientTokens, region }: Session, tokens: readonly string[]): boolean {
+  if (!history.uncertain || history.lateUntil !== undefined || !needs.usesTokens || region !== undefined) return false
+
+  // A client with only credentials may keep no token, and would pay for the query in every request.
+  const isRemembered = user !== undefined || clientTokens.accepted.length > 0
+  return isRemembered && tokens.some(token => readToken(token)?.history.uncertain === false)
 }
 
 function headerValue(headers: unknown, name: string): string | null {

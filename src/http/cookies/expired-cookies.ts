@@ -85,7 +85,8 @@ export function allowForExpiredCookies(session: Session, browser: BrowserState):
   session.clientTokens.allowForExpired(Math.max(...bounds), covered)
 
   // The fallback token makes the session uncertain.
-  if (lapsed.some(last => mayLackRemoteWrites(last, session, browser))) session.merge(fallbackCookie(session.codec).value)
+  const mayLackRemote = lapsed.some(last => mayLackRemoteWrites(last, session, browser))
+  if (mayLackRemote) session.clientTokens.merge(fallbackCookie(session.codec).value)
 }
 
 /** Whether `last` and the token cookies together include all writes of the session's user. */
