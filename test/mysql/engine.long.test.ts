@@ -204,6 +204,17 @@ describeEachFlavor('the engine', flavor => {
       }
     })
 
+    test('a read of a table with a trigger is followed by no reset', async () => {
+      const { db } = await alone(ONE)
+      const session = db.session()
+      // A reset would make FOUND_ROWS() forget the read.
+      const isKept = async () => {
+        await session.query('SELECT COUNT(*) FROM watched UNION ALL SELECT 1 UNION ALL SELECT 2 /* tidemark: primary */')
+        return (await scalar(session, 'SELECT FOUND_ROWS()')) === 3
+      }
+      await until(isKept, 'the connection is left as it is')
+    })
+
     test('another program’s new trigger is noticed', async () => {
       const { db } = await alone(ONE)
       await untilKnown(db)

@@ -1,4 +1,4 @@
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { VirtualClock } from '../../../core/support/virtual-clock.js'
 import { analyse } from '../statement/analyse.js'
 import { CodeWatch } from './code-watch.js'
@@ -28,4 +28,44 @@ test.each([
 
   expect(await firstVerdict).toBe(true)
   expect(watch.reachesCode(read, sentAt)).toBe(reachesCode)
+})
+
+/** A watch whose server lists `objects`, as they are at the time. */
+function watching(objects: { name: string; kind: string }[]) {
+  const onNewCode = vi.fn()
+  const clock = new VirtualClock()
+  const watch = new CodeWatch({
+    clock,
+    onPrimary: work => work(async () => objects, { version: 'MariaDB' }),
+    isPrimaryWell: () => true,
+    onNewCode,
+    warn() {},
+  })
+  return { watch, clock, onNewCode }
+}
+
+test.each([
+  ['SELECT * FROM orders', false],
+  ['SELECT * FROM orders FOR UPDATE', false],
+  ['SELECT place_order() FROM orders', true],
+  ['UPDATE orders SET total = 1', true],
+  ['WITH old AS (SELECT 1) DELETE FROM orders', true],
+  ['SELECT 1; DELETE FROM orders', true],
+])('on a table with a trigger, %s reaches code: %s', async (text, reachesCode) => {
+  const { watch } = watching([{ name: 'orders', kind: 'TRIGGER' }])
+
+  expect(await watch.reachesCode(analyse(text, new Set()))).toBe(reachesCode)
+})
+
+test('a view that takes the name of a table with a trigger is new code', async () => {
+  const objects = [{ name: 'orders', kind: 'TRIGGER' }]
+  const { watch, clock, onNewCode } = watching(objects)
+  const read = analyse('SELECT * FROM orders', new Set())
+  expect(await watch.reachesCode(read)).toBe(false)
+
+  objects[0] = { name: 'orders', kind: 'VIEW' }
+  await clock.advance(60_000)
+
+  expect(await watch.reachesCode(read)).toBe(true)
+  expect(onNewCode).toHaveBeenCalledOnce()
 })
