@@ -5,7 +5,8 @@
  *   Tidemark asks (`engines/mysql/send/capture.ts`).
  * - **A server has no role.** A primary takes writes and replicates from nobody. In doubt, the
  *   configuration decides (`connections/observer.ts`). A read-only primary keeps its role while every
- *   other node replicates from it.
+ *   other node replicates from it. Of two servers that replicate from each other, the only
+ *   writable one is the primary (`connections/pair-watch.ts`).
  * - **Connections to replicas are read-only**, since `read_only` does not bind every user.
  * - **The server's reset isolates.** It follows each statement that may reach a stored function, a
  *   view or a trigger (`code-watch.ts`). Such a read is read-only on the primary, too.

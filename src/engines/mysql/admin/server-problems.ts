@@ -6,6 +6,7 @@ import { longLag, otherBounds, secondWriter, unusable } from '../../sql/admin/fi
 import { describeFilter, type Filter, privilegesForFilters } from '../server/filters.js'
 import { parseGtids } from '../server/gtid-set.js'
 import { isMariadb, isOn, type Row } from '../server/internal-queries.js'
+import { isActiveBeside, mayBePassiveBeside, memberOf, replicateFromEachOther } from '../server/pair.js'
 import { executedOf, incarnationOf, refusalOf } from '../server/positions.js'
 import { type Replication, sourceNameOf } from '../server/replication.js'
 
@@ -43,12 +44,30 @@ const NEEDS_KEY =
 const CHECK_TLS = "check the URL's TLS options, and that the server's certificate is trusted and matches its host name"
 
 const warning = (found: string, why: string, advice: string): Problem => ({ severity: 'warning', found, why, advice })
-const takesWrites = ({ row, replication }: ServerFacts) => !isOn(row.read_only) && replication.follows !== true
+const asMember = ({ row, replication }: ServerFacts) => memberOf(row, replication)
+
+/** Whether it is writable, and either replicates from nobody or is the active server of a pair. */
+function takesWrites(facts: ServerFacts, all: readonly ServerFacts[]): boolean {
+  if (isOn(facts.row.read_only)) return false
+  return facts.replication.follows !== true || all.some(other => isActiveBeside(asMember(facts), asMember(other)))
+}
 
 const RESTING = warning(
   'is read-only, and other servers replicate from it',
   'writes fail, and reads that need the primary work only while every other server is reachable and replicates from this one',
   'after the maintenance, set read_only = OFF. In a switchover, set it on the new primary instead',
+)
+
+const BOTH_WRITABLE = warning(
+  'is writable, and so is its source, which replicates from it',
+  'a running process keeps its primary, but a new one uses the server that is configured as primary, or else neither',
+  'set read_only = ON on the passive server only',
+)
+
+const BOTH_READ_ONLY = warning(
+  'is read-only, and so is its source, which replicates from it',
+  'neither is the primary, so writes fail',
+  'set read_only = OFF on one of the two, once it has applied the transactions of the other',
 )
 
 /** Whether it replicates from nobody, and another server replicates from it. */
@@ -64,12 +83,13 @@ export function examined(name: string, inspection: Inspection, all: readonly Ins
 
   const answered = all.filter(each => 'row' in each)
   const version = /^[\d.]+(-MariaDB)?/.exec(inspection.row.version ?? '')?.[0] ?? '?'
-  const isResting = !answered.some(takesWrites) && isSource(inspection, all)
+  const mayBePassive = answered.some(other => mayBePassiveBeside(asMember(inspection), asMember(other)))
+  const isResting = !answered.some(each => takesWrites(each, answered)) && isSource(inspection, all) && !mayBePassive
   return {
     name,
     facts: {
       version,
-      takesWrites: takesWrites(inspection),
+      takesWrites: takesWrites(inspection, answered),
       isResting,
       incarnation: incarnationOf(inspection.row),
       entries: inspection.entries,
@@ -77,7 +97,7 @@ export function examined(name: string, inspection: Inspection, all: readonly Ins
     problems: (status, hasPrimary) => [
       ...(isResting ? [RESTING] : []),
       ...problemsOf(inspection, status, hasPrimary, answered),
-      ...(status.usable && all.length > 1 ? unreplicated(inspection) : []),
+      ...(status.usable && all.length > 1 ? unreplicated(inspection, answered) : []),
     ],
   }
 }
@@ -91,8 +111,8 @@ function failureProblem(failure: ConnectionFailure): Problem {
 }
 
 function problemsOf(facts: ServerFacts, status: ServerStatus, hasPrimary: boolean, all: readonly ServerFacts[]): Problem[] {
-  const writers = all.filter(takesWrites)
-  const isPrimary = takesWrites(facts)
+  const writers = all.filter(each => takesWrites(each, all))
+  const isPrimary = takesWrites(facts, all)
   if (isPrimary && !status.usable && hasPrimary) return [secondWriter(status, ADVICE)]
 
   const refusal = refusalOf(facts.row, { isPrimary, group: facts.settings })
@@ -105,14 +125,16 @@ function problemsOf(facts: ServerFacts, status: ServerStatus, hasPrimary: boolea
     ...(status.usable ? [] : [unusable(status)]),
     ...gaps(facts.row, all),
     ...otherBounds(facts.entries, status),
-    ...(isPrimary ? relaxedFlushing(facts.settings) : [...replicaProblems(facts), ...errant(facts, writers), ...longLag(status)]),
+    ...(isPrimary
+      ? relaxedFlushing(facts.settings)
+      : [...readOnlyProblems(facts, all), ...replicaProblems(facts), ...errant(facts, writers), ...longLag(status)]),
   ]
 }
 
 /** What replicas may lack although they have every GTID. */
-function unreplicated(facts: ServerFacts): Problem[] {
+function unreplicated(facts: ServerFacts, all: readonly ServerFacts[]): Problem[] {
   const { row, settings, replication, logFilters, memoryTables } = facts
-  const isPrimary = takesWrites(facts)
+  const isPrimary = takesWrites(facts, all)
   if (refusalOf(row, { isPrimary, group: settings }) !== undefined) return []
 
   const filters = isPrimary ? logFilters : replication.filters
@@ -183,17 +205,27 @@ function isSharedGap(origin: string, last: bigint, all: readonly ServerFacts[]):
   const progressOf = ({ row }: ServerFacts) => parseGtids(row.executed ?? '').get(origin) ?? { complete: 0n, highest: 0n }
   const beyond = all.filter(server => progressOf(server).highest > last)
 
-  const includesPrimary = beyond.some(server => takesWrites(server) || isSource(server, all))
+  const includesPrimary = beyond.some(server => takesWrites(server, all) || isSource(server, all))
   return includesPrimary && beyond.every(server => progressOf(server).complete === last)
+}
+
+/** What is wrong with `read_only` on a server that is not the primary. */
+function readOnlyProblems(facts: ServerFacts, all: readonly ServerFacts[]): Problem[] {
+  const own = asMember(facts)
+  const partner = all.map(asMember).find(other => replicateFromEachOther(own, other))
+  if (partner?.isWritable === own.isWritable) return [own.isWritable ? BOTH_WRITABLE : BOTH_READ_ONLY]
+  if (isOn(facts.row.read_only)) return []
+
+  const why = 'other programs can write to it, and it will look like a primary if replication stops'
+  const advice = `set ${isMariadb(facts.row) ? '' : 'super_'}read_only = ON`
+  // The active server of a pair looks like this while the passive one is down or does not replicate.
+  const isOnlyWritable = all.every(other => other === facts || isOn(other.row.read_only))
+  const choice = `if it should be the primary, run STOP REPLICA on it. Otherwise ${advice}`
+  return [warning('is a replica, but not read-only', why, isOnlyWritable ? choice : advice)]
 }
 
 function replicaProblems({ row, replication: { follows, status } }: ServerFacts): Problem[] {
   const problems: Problem[] = []
-  if (!isOn(row.read_only)) {
-    const why = 'other programs can write to it, and it will look like a primary if replication stops'
-    problems.push(warning('is a replica, but not read-only', why, `set ${isMariadb(row) ? '' : 'super_'}read_only = ON`))
-  }
-
   const stopped = Object.entries(status ?? {}).filter(([name, is]) => /_(IO|SQL)_Running$/.test(name) && is !== 'Yes')
   if (stopped.length > 0) {
     const found = stopped.map(([name, is]) => `${name} is ${is}`).join(' and ')

@@ -9,6 +9,8 @@
  *   is a replica.
  * - Without GTIDs, nothing tells a promotion from a careless replica. The declared primary stays.
  *
+ * If two servers replicate from each other and only one is writable, that one is the primary (`pair-watch.ts`).
+ *
  * A primary that is read-only for maintenance stays the primary: it has every write, so it serves reads, and refuses
  * writes by itself. But a switchover begins in the same way. So it stays only while every other node answers that it
  * still replicates from it, and they are asked again before each use of a connection (`MysqlNode.acquired`).
@@ -19,17 +21,18 @@ import type { Observation, Role } from '../../../core/position/timeline.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { isServerError } from '../driver/driver-errors.js'
 import { type Filter, queryLogFilters } from '../server/filters.js'
-import { GROUP, isOn, POSITION, type Row, type RunQuery, variablesIn } from '../server/internal-queries.js'
+import { GROUP, POSITION, type Row, type RunQuery, variablesIn } from '../server/internal-queries.js'
+import { isWritable } from '../server/pair.js'
 import { executedOf, incarnationOf, refusalOf, type Surroundings, SYSTEM } from '../server/positions.js'
 import { queryReplication, type Replication, replayAgeMsOf, sourceNameOf } from '../server/replication.js'
+import { type PairPeer, PairWatch } from './pair-watch.js'
 
 /** While a server's life and `read_only` stay, it is asked again for its source and its group after these times. */
 const REPLICATION_MS = 250
 const GROUP_MS = 10_000
 
 /** Another node of the cluster. */
-export interface Peer {
-  readonly node: Node
+export interface Peer extends PairPeer {
   readonly spec: { readonly declaredPrimary?: boolean }
   /** Whether it takes writes. With `alone`: and is not known to replicate. False if it does not answer soon. */
   takesWrites(alone: boolean): Promise<boolean>
@@ -56,9 +59,8 @@ interface Facts extends Replication {
 
 const ALONE: Facts = { state: '', follows: undefined, group: {}, queriedAt: 0, groupQueriedAt: 0, filters: [], logFilters: [] }
 
-const isWritable = (row: Row) => !isOn(row.read_only) && !isOn(row.shares_storage)
-
 export class Observer {
+  readonly pair: PairWatch
   readonly #context: ObserverContext
   #facts = ALONE
   /** The life in which the server was seen read-only. If it takes writes in that life, it was promoted. */
@@ -73,6 +75,7 @@ export class Observer {
 
   constructor(context: ObserverContext) {
     this.#context = context
+    this.pair = new PairWatch(context)
   }
 
   /** `row`: the answer to `POSITION` or `CHECK`, which was sent at `sentAt`. Further internal queries go by `query`. */
@@ -124,6 +127,12 @@ export class Observer {
     return (follows ?? !isWritable(row!)) && source === server
   }
 
+  /** See {@link PairPeer.refreshPair}. */
+  async refreshPair(query: RunQuery): Promise<void> {
+    const [row] = await query(POSITION)
+    await this.#factsOf(query, row!)
+  }
+
   /** Whether a read-only server is still the primary. */
   async #staysPrimary(row: Row, incarnation: string, { follows, group }: Facts): Promise<boolean> {
     const { node, cluster, isDeclared, peers } = this.#context
@@ -136,10 +145,17 @@ export class Observer {
     const isFirst = isDeclared && cluster.lineage === undefined && follows === false
     if (this.#primaryIn !== incarnation && !isFirst && !(isDeclared && peers().length === 0)) return false
     const server = sourceNameOf(row)
-    return !(await Promise.all(peers().map(peer => peer.replicatesFrom(server)))).includes(false)
+    const isFollowedByAll = !(await Promise.all(peers().map(peer => peer.replicatesFrom(server)))).includes(false)
+    return isFollowedByAll && !this.pair.mayBePassive
   }
 
   async #factsOf(query: RunQuery, row: Row): Promise<Facts> {
+    const facts = await this.#recentFacts(query, row)
+    this.pair.note(row, facts)
+    return facts
+  }
+
+  async #recentFacts(query: RunQuery, row: Row): Promise<Facts> {
     const queriedAt = this.#context.clock.now()
     // With one node there is nothing to route, so its first statement need not wait for these internal queries.
     if (this.#context.peers().length === 0) return ALONE
@@ -164,6 +180,12 @@ export class Observer {
     return this.#facts
   }
 
+  /** Whether no other node is the primary. */
+  async #hasNoRival(): Promise<boolean> {
+    const leads = (peer: Peer) => (peer.node.role === undefined ? peer.takesWrites(true) : peer.node.role === 'primary')
+    return !(await Promise.all(this.#context.peers().map(leads))).includes(true)
+  }
+
   async #roleOf(row: Row, incarnation: string, facts: Facts): Promise<Role> {
     const { node, cluster, isDeclared, peers } = this.#context
     if (!isWritable(row)) {
@@ -174,12 +196,12 @@ export class Observer {
     const { follows, group } = facts
     if (cluster.appointed === node) return 'primary'
 
-    if (isDeclared && follows) {
-      const leads = (peer: Peer) => (peer.node.role === undefined ? peer.takesWrites(true) : peer.node.role === 'primary')
-      return (await Promise.all(peers().map(leads))).includes(true) ? 'replica' : 'primary'
+    if (follows) {
+      // Both may wait for a silent peer, and two such waits in a row would use up the poll's time.
+      const reasons = await Promise.all([this.pair.isActive(), isDeclared && this.#hasNoRival()])
+      return reasons.includes(true) ? 'primary' : 'replica'
     }
 
-    if (follows) return 'replica'
     const declared = peers().find(peer => peer.spec.declaredPrimary && peer.node.role !== 'replica')
     if (declared === undefined || this.#readOnlyIn === incarnation || (node === cluster.primary && node.role === 'primary'))
       return 'primary'

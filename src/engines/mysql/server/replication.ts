@@ -15,6 +15,8 @@ export interface Replication {
   readonly follows: boolean | undefined
   /** The server from which it is set to replicate, by its UUID, or on MariaDB by its id. */
   readonly source?: string | undefined
+  /** Whether it is set to replicate, even if replication is stopped. `undefined`: the user may not ask. */
+  readonly hasChannel?: boolean | undefined
   /** The row of `SHOW REPLICA STATUS`. */
   readonly status?: Row | undefined
   /** The filters of its channels. `undefined`: the user may not ask. */
@@ -49,6 +51,7 @@ export async function queryReplication(query: RunQuery, row: Row, isRefusal: (er
   return {
     follows: status !== undefined && runs(status),
     source: source && source !== '0' ? source : undefined,
+    hasChannel: status !== undefined,
     status,
     filters: filtersIn(channels),
   }

@@ -1,0 +1,131 @@
+/**
+ * Decides whether a writable server that replicates is the active server of a pair (`server/pair.ts`), and so a primary.
+ *
+ * **The danger.** By its own answers, the active server looks like an ordinary replica whose `read_only` is off. Writes to such
+ * a replica never reach the primary. Neither a recent change of `read_only` nor the lack of another primary tells the two apart:
+ * an operator may turn `read_only` off by mistake, and the source may be down or in maintenance.
+ *
+ * **The rule.** A server *becomes* active only on its source's word. After the server has answered that it is writable, the
+ * source must answer that it is read-only, and that it replicates from this server. An ordinary replica's source never says
+ * that, and a dead source says nothing. So if the active server fails, the passive one is promoted like any replica, by
+ * stopping its replication.
+ *
+ * **Two servers are never active at once in one process,** because the answer that makes one active shows the other read-only,
+ * which ends that one's turn. A process that has not noticed a switchover yet sends its writes to a server that refuses them.
+ *
+ * **The active server stays** while it is writable, and has neither restarted nor changed its source. Otherwise the passive
+ * server's failure, or its stopped replication, would end all writes. It also stays if both become writable, as a primary in use
+ * does beside a stray. But it is an ordinary replica as soon as its source is promoted, or is no longer set to replicate from it.
+ *
+ * **An active server is only a candidate.** `core/failover/choose-primary.ts` still decides between it and a promoted third
+ * server, and the comparison of GTIDs reports writes that it had not applied when it took over.
+ *
+ * **Known limit.** A new process has no such memory. While the passive server is down, stopped or writable, it uses the
+ * active one only if that is the declared primary (`observer.ts`).
+ */
+import type { Cluster } from '../../../core/cluster/cluster.js'
+import type { Node } from '../../../core/node/node.js'
+import type { Row } from '../server/internal-queries.js'
+import { isActiveBeside, type Member, mayBePassiveBeside, mayReplicateFrom, memberOf, replicatesFrom } from '../server/pair.js'
+import { incarnationOf } from '../server/positions.js'
+import type { Replication } from '../server/replication.js'
+
+/** Another node of the cluster. */
+export interface PairPeer {
+  readonly node: Node
+  readonly pair: PairWatch
+  /** Queries the server, and passes the answer to its {@link PairWatch.note}. False if it does not answer soon. */
+  refreshPair(): Promise<boolean>
+}
+
+export interface PairContext {
+  readonly node: Node
+  readonly cluster: Pick<Cluster, 'appointed'>
+  peers(): readonly PairPeer[]
+}
+
+export class PairWatch {
+  readonly #context: PairContext
+  /** The server's last answer. */
+  #member: Member | undefined
+  #incarnation: string | undefined
+  /** Whether the monitor has rested since that answer, which may therefore be of any age. */
+  #isOutdated = false
+  #isActive = false
+
+  constructor(context: PairContext) {
+    this.#context = context
+  }
+
+  /** Records an answer of this server. `row`: the answer to `POSITION`. */
+  note(row: Row, replication: Replication): void {
+    const incarnation = incarnationOf(row)
+    const before = incarnation === this.#incarnation ? this.#member : undefined
+    // The application's user may not see the channels that the monitor's user has seen.
+    const member = memberOf(row, replication.hasChannel === undefined && before !== undefined ? before : replication)
+    this.#isActive &&= member.isWritable && member.source === before?.source
+    this.#member = member
+    this.#incarnation = incarnation
+    this.#isOutdated = false
+  }
+
+  rest(): void {
+    this.#isOutdated = true
+  }
+
+  /**
+   * Whether this read-only server may be a passive one whose replication is stopped. It must not count as a primary in
+   * maintenance then, because it lacks what other processes write to the active server. Query the peers first.
+   */
+  get mayBePassive(): boolean {
+    return this.#peers.some(({ pair }) => pair.#member !== undefined && mayBePassiveBeside(this.#member!, pair.#member))
+  }
+
+  /** Whether this server, which has just answered that it is writable and replicates, is active. Never rejects. */
+  async isActive(): Promise<boolean> {
+    const { node, cluster } = this.#context
+    const own = this.#member!
+    if (node.balanced || own.source === undefined || (cluster.appointed ?? node) !== node) {
+      this.#isActive = false
+      return false
+    }
+
+    const answered = await this.#querySources(own)
+    // Another connection may have brought a newer answer meanwhile.
+    const latest = this.#member!
+    if (this.#isActive) this.#isActive = !this.#sourcesOf(latest).some(({ pair }) => hasLeft(pair.#member!, latest))
+    else this.#isActive = answered.some(({ pair }) => isActiveBeside(latest, pair.#member!))
+    return this.#isActive
+  }
+
+  /** Behind a balanced address, two answers may come from two servers. */
+  get #peers(): readonly PairPeer[] {
+    return this.#context.peers().filter(({ node }) => !node.balanced)
+  }
+
+  /** The nodes at which the server's source has answered. A server may have several addresses. */
+  #sourcesOf({ source }: Member): readonly PairPeer[] {
+    return this.#peers.filter(({ pair }) => source !== undefined && pair.#member?.server === source)
+  }
+
+  /**
+   * Queries the source if its answer may change the verdict, and returns the nodes that have answered. Steady polls query
+   * nothing, so a slow source delays neither an active server's polls nor those of an ordinary replica.
+   */
+  async #querySources(own: Member): Promise<readonly PairPeer[]> {
+    const sources = this.#sourcesOf(own)
+    const mayMatter = ({ pair }: PairPeer) =>
+      pair.#isOutdated ? replicatesFrom(pair.#member!, own) : !this.#isActive && isActiveBeside(own, pair.#member!)
+    const unknown = () => this.#peers.filter(({ pair }) => pair.#member === undefined)
+    const peers = (sources.length > 0 ? sources.filter(mayMatter) : unknown()).filter(({ node }) => node.unanswered === 0)
+
+    const hasAnswered = await Promise.all(peers.map(peer => peer.refreshPair()))
+    return peers.filter((_, index) => hasAnswered[index])
+  }
+}
+
+/** Whether the passive server was promoted, or is no longer set to replicate from the active one. */
+function hasLeft(passive: Member, active: Member): boolean {
+  if (passive.hasChannel === undefined) return false
+  return (passive.isWritable && !passive.follows) || !mayReplicateFrom(passive, active)
+}

@@ -1,0 +1,230 @@
+/** Which server takes the writes when two replicate from each other, and when they only seem to. */
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import type { Tidemark, TidemarkConfig } from '../../../src/engines/mysql/index.js'
+import { until } from '../../support/database.js'
+import { describeEachFlavor, MYSQL_START_MS } from '../../support/mysql-flavors.js'
+import { nodeOf, open, runAll, scalar, untilPrimary } from '../open-database.js'
+import { statusOf } from '../status-of.js'
+import { A, B, MODEST_USER, READ, Servers, THIRD, USER, WRITE } from './servers.js'
+
+let servers: Servers
+let ids = 0
+
+/** A new process. */
+const opened = async (config?: TidemarkConfig, user = USER) => (await open(servers.cluster, config, user)).db
+
+/** A new process without a configured primary. */
+function openedWithNodes(): Promise<Tidemark> {
+  const nodes = servers.cluster.nodes.map(node => nodeOf(servers.cluster, node, USER))
+  return opened({ primary: undefined, replicas: undefined, nodes })
+}
+
+/** Waits until the process has judged every server that answers by its present state. Facts are cached for 250 ms. */
+async function untilPolled(db: Tidemark): Promise<void> {
+  const since = performance.now() + 300
+  for (let round = 0; round < 2; round++) {
+    const after = Math.max(since, performance.now())
+    const isPolled = async () => {
+      await db.wake()
+      return db.partsForAdapter().core.cluster.nodes.every(({ reachable, observedAt }) => !reachable || observedAt > after)
+    }
+    await until(isPolled, 'every server was polled again')
+  }
+}
+
+/** The server that takes a write of the process, or `'none'`. */
+async function writerOf(db: Tidemark): Promise<string | undefined> {
+  await untilPolled(db)
+  const [session, id] = [db.session(), ++ids]
+  const isWritten = await session.query(WRITE, [id]).then(Boolean, () => false)
+  return isWritten ? servers.nodeAt(await scalar(session, READ, [id])) : 'none'
+}
+
+/** Reads the last row until each of `replicas` has served it. Only concurrent reads are sure to spread over the replicas. */
+async function untilReadOn(replicas: readonly string[], db: Tidemark, token: string): Promise<void> {
+  const served = new Set<string | undefined>()
+  const read = async () => {
+    const session = db.session(token)
+    expect(await scalar(session, READ, [ids])).toBeDefined()
+    served.add(session.lastOutcome?.node)
+  }
+  const haveServed = async () => (await Promise.all([read(), read(), read()])) && replicas.every(node => served.has(node))
+  await until(haveServed, `${replicas.join(' and ')} serve`)
+}
+
+/** Switches over to `B` for the length of one test. */
+async function switchToB(): Promise<void> {
+  await servers.switchOver(A, B)
+  onTestFinished(() => servers.switchOver(B, A))
+}
+
+describeEachFlavor('two servers that replicate from each other, and a third replica', flavor => {
+  beforeAll(async () => {
+    servers = await Servers.start(flavor, 2)
+    await servers.pair()
+  }, MYSQL_START_MS)
+  afterAll(() => servers?.cluster.close())
+
+  test('writes follow a switchover and the switch back, and the other servers serve their authors', async () => {
+    const running = [await opened(), await openedWithNodes()]
+    const author = running[0]!.session()
+    await author.query(WRITE, [++ids])
+
+    for (const [from, to] of [
+      [A, B],
+      [B, A],
+    ] as const) {
+      const earlier = ids
+      await servers.switchOver(from, to)
+      for (const db of [...running, await opened(), await openedWithNodes()]) expect(await writerOf(db)).toBe(to)
+      expect(await statusOf(servers.cluster)).toMatchObject({ primary: to, findings: [] })
+
+      expect(servers.nodeAt(await scalar(author, READ, [earlier]))).toBe(from)
+      expect(author.lastOutcome?.possiblyLost).toBe(false)
+      await author.query(WRITE, [++ids])
+      await untilReadOn([from, THIRD], running[0]!, author.token())
+    }
+  })
+
+  test('an idle process, and one whose monitor alone sees the sources, follow a switchover', async () => {
+    const idle = await opened({ idleAfterMs: 1 })
+    const modest = await opened({ monitor: { user: USER } }, MODEST_USER)
+    await until(() => idle.status().every(({ ageMs }) => ageMs > 200), 'the process is idle')
+    await switchToB()
+
+    await idle.session().query(WRITE, [++ids])
+    expect(await writerOf(modest)).toBe(B)
+  })
+
+  test('while both are read-only, neither is the primary', async () => {
+    const db = await opened()
+    await servers.setReadOnly(A, 'ON')
+    onTestFinished(() => servers.setReadOnly(A, 'OFF'))
+
+    // Root could write on a read-only MariaDB server.
+    for (const each of [db, (await open(servers.cluster)).db]) expect(await writerOf(each)).toBe('none')
+    const { primary, findings } = await statusOf(servers.cluster)
+    expect(primary).toBeUndefined()
+    expect(findings.filter(finding => finding.includes('set read_only = OFF on one of the two'))).toHaveLength(2)
+  })
+
+  test('while both are writable, a process keeps its primary, and a new one uses only the configured primary', async () => {
+    await switchToB()
+    const running = [await opened(), await openedWithNodes()]
+    await servers.setReadOnly(A, 'OFF')
+    onTestFinished(() => servers.setReadOnly(A, 'ON'))
+
+    for (const db of running) expect(await writerOf(db)).toBe(B)
+    await servers.untilApplied(B, A)
+    expect(await writerOf(await openedWithNodes())).toBe('none')
+    expect(await writerOf(await opened())).toBe(A)
+    await servers.untilApplied(A, B)
+    const { findings } = await statusOf(servers.cluster)
+    expect(findings.filter(finding => finding.includes('set read_only = ON on the passive server only'))).toHaveLength(2)
+  })
+
+  test('an authority overrules the pair', async () => {
+    let named = A
+    const db = await opened({ authority: async () => named })
+    await servers.setReadOnly(B, 'OFF')
+    onTestFinished(() => servers.switchOver(B, A))
+    named = B
+    await untilPrimary(db, B)
+
+    expect(await writerOf(db)).toBe(B)
+    expect(db.status().find(({ node }) => node === A)).toMatchObject({ role: 'replica', usable: true })
+  })
+
+  test('the third replica gets no writes, even as the only writable server or after a promotion by mistake', async () => {
+    const db = await opened()
+    await servers.setReadOnly(THIRD, 'OFF')
+    onTestFinished(() => runAll(servers.cluster, THIRD, 'SET GLOBAL read_only = ON', 'START REPLICA'))
+    await servers.setReadOnly(A, 'ON')
+    for (const each of [db, await opened()]) expect(await writerOf(each)).toBe('none')
+
+    await switchToB()
+    expect(await writerOf(db)).toBe(B)
+    await servers.cluster.query(THIRD, 'STOP REPLICA')
+    for (const each of [db, await opened()]) expect(await writerOf(each)).toBe(B)
+  })
+
+  test('a passive server whose replication is stopped neither ends the writes nor passes for the primary', async () => {
+    await switchToB()
+    const db = await opened()
+    await servers.cluster.query(A, 'STOP REPLICA')
+    onTestFinished(() => runAll(servers.cluster, A, 'START REPLICA'))
+
+    expect(await writerOf(db)).toBe(B)
+    const late = await opened()
+    expect(await writerOf(late)).toBe('none')
+    await expect(late.session().query(READ, [ids], { guarantee: 'latest' })).rejects.toThrow()
+    expect((await statusOf(servers.cluster)).findings.join()).not.toContain('after the maintenance')
+  })
+
+  test('the active server is an ordinary replica once its source is promoted', async () => {
+    await servers.switchOver(A, B)
+    const db = await opened()
+    await runAll(servers.cluster, A, 'STOP REPLICA', 'SET GLOBAL read_only = OFF')
+    onTestFinished(async () => {
+      await servers.setReadOnly(B, 'ON')
+      await servers.cluster.query(A, 'START REPLICA')
+    })
+
+    for (const each of [db, await opened()]) expect(await writerOf(each)).toBe(A)
+  })
+
+  test('the death of the passive server ends no writes, and STOP REPLICA lets new processes write', async () => {
+    await servers.switchOver(A, B)
+    const db = await opened()
+    await servers.cluster.kill(A)
+
+    expect(await writerOf(db)).toBe(B)
+    const late = await opened()
+    expect(await writerOf(late)).toBe('none')
+    expect((await statusOf(servers.cluster, [A, B])).findings).toContainEqual(expect.stringContaining('run STOP REPLICA on it'))
+
+    await servers.cluster.query(B, 'STOP REPLICA')
+    for (const each of [db, late]) expect(await writerOf(each)).toBe(B)
+  })
+})
+
+describeEachFlavor('a writable server that replicates', flavor => {
+  beforeAll(async () => {
+    servers = await Servers.start(flavor, 1)
+  }, MYSQL_START_MS)
+  afterAll(() => servers?.cluster.close())
+
+  async function expectNoWritesOnB(running: Tidemark, writer: string): Promise<void> {
+    for (const db of [running, await opened(), await openedWithNodes()]) expect(await writerOf(db)).toBe(writer)
+    expect(await servers.cluster.query(B, 'SELECT id FROM t WHERE port = @@port')).toEqual([])
+  }
+
+  test('gets no writes as an ordinary replica, whether its source is writable, read-only or down', async () => {
+    const db = await opened()
+    await servers.setReadOnly(B, 'OFF')
+    await expectNoWritesOnB(db, A)
+
+    await servers.setReadOnly(A, 'ON')
+    await expectNoWritesOnB(db, 'none')
+    expect(await scalar(db.session(), 'SELECT 1 FROM t', [], { guarantee: 'latest' })).toBe(1)
+
+    await servers.cluster.kill(A)
+    await expectNoWritesOnB(db, 'none')
+  })
+
+  test('takes over from the dead active server of its pair only after STOP REPLICA', async () => {
+    await servers.setReadOnly(B, 'ON')
+    await servers.cluster.start(A)
+    await servers.pair()
+    const db = await opened()
+    // The last that the process hears of the pair is that the source is read-only, and replicates from this server.
+    await servers.setReadOnly(A, 'ON')
+    await untilPolled(db)
+    await servers.cluster.kill(A)
+    await servers.setReadOnly(B, 'OFF')
+    await expectNoWritesOnB(db, 'none')
+
+    await servers.cluster.query(B, 'STOP REPLICA')
+    for (const each of [db, await opened()]) expect(await writerOf(each)).toBe(B)
+  })
+})
