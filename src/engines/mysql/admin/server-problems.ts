@@ -124,6 +124,7 @@ function problemsOf(facts: ServerFacts, status: ServerStatus, hasPrimary: boolea
   return [
     ...(status.usable ? [] : [unusable(status)]),
     ...gaps(facts.row, all),
+    ...(isPrimary || writers.length !== 1 ? [] : missingDomains(facts.row, writers[0]!.row)),
     ...otherBounds(facts.entries, status),
     ...(isPrimary
       ? relaxedFlushing(facts.settings)
@@ -207,6 +208,24 @@ function isSharedGap(origin: string, last: bigint, all: readonly ServerFacts[]):
 
   const includesPrimary = beyond.some(server => takesWrites(server, all) || isSource(server, all))
   return includesPrimary && beyond.every(server => progressOf(server).complete === last)
+}
+
+/**
+ * MariaDB's domains that only the primary's `gtid_slave_pos` names. Neither a dump nor replication passes them on, so
+ * nothing shows whether a replica has their transactions.
+ */
+function missingDomains(replica: Row, primary: Row): Problem[] {
+  const domainOf = (origin: string) => origin.split('-')[0]
+  const named = [primary.logged, replica.logged, replica.replicated].flatMap(list => [...parseGtids(list ?? '').keys()])
+  return [...parseGtids(primary.replicated ?? '')]
+    .filter(([origin]) => !named.some(other => domainOf(other) === domainOf(origin)))
+    .map(([origin, { highest }]) =>
+      warning(
+        `has no transaction of domain ${domainOf(origin)}, but the primary's gtid_slave_pos has ${origin}-${highest}`,
+        'the replica counts as behind, so users who have written read from the primary, as do reads with latest or commit wait',
+        `if the replica has those rows, as from a later dump, run on it: STOP REPLICA; SET GLOBAL gtid_slave_pos = CONCAT_WS(',', NULLIF(@@gtid_slave_pos, ''), '${origin}-${highest}'); START REPLICA`,
+      ),
+    )
 }
 
 /** What is wrong with `read_only` on a server that is not the primary. */

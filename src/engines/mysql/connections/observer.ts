@@ -100,7 +100,7 @@ export class Observer {
       isPrimary,
       source: isPrimary && !facts.follows ? undefined : facts.source,
       group: facts.group,
-      ofPrimary: this.#context.cluster.primary?.executed?.highest,
+      ofPrimary: this.#context.cluster.numbering?.term?.last.executed,
     }
     const refusal = refusalOf(row, around)
     const seen = { ...known, system: SYSTEM, applied: undefined, isReadOnly: isPrimary && !isWritable(row) }

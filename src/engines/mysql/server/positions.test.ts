@@ -53,6 +53,9 @@ describe('MySQL', () => {
 })
 
 describe('MariaDB', () => {
+  /** Server 2 has taken over from server 1. */
+  const ofPrimary = { own: ['0-2'], highest: new Map(Object.entries({ '0-1': 100n, '0-2': 120n })) }
+
   test('what a replica has only logged is not applied', () => {
     const { applied, highest } = executedOf(mariadb('0-2-110,1-2-4', '0-1-100,0-2-111,1-2-4'), REPLICA)
     expect(numbers(applied)).toEqual({ '0-1': 100n, '0-2': 110n, '1-2': 4n })
@@ -60,13 +63,28 @@ describe('MariaDB', () => {
   })
 
   test('a replica without a log has the older origins only if it is on the primary’s way', () => {
-    const ofPrimary = new Map([
-      ['0-1', 100n],
-      ['0-2', 120n],
-    ])
     const applied = (last: string) => numbers(executedOf(mariadb(last, '', '0'), { ...REPLICA, ofPrimary }).applied)
     expect(applied('0-2-110')).toEqual({ '0-1': 100n, '0-2': 110n })
     expect(applied('0-1-130')).toEqual({ '0-1': 130n })
+  })
+
+  test.each([
+    ['its log is still empty', '0-2-110', '', 100n],
+    ['its log began after the failover', '0-2-115', '0-2-115', 100n],
+    ['it has logged the loading of the dump', '0-2-115', '0-3-7,0-2-115', 100n],
+    ['it is ahead of the primary’s last poll', '0-2-130', '0-2-130', 100n],
+    ['the dump is from before the failover', '0-1-90', '', 90n],
+    ['its log shows that it has skipped some', '0-2-115', '0-1-90,0-2-115', 90n],
+    ['it follows a server that the primary does not know', '0-4-130', '0-4-130', undefined],
+    ['it has only another domain', '1-2-500', '1-2-500', undefined],
+  ])('what a seeded replica has of the earlier primary if %s', (_, replicated, logged, expected) => {
+    expect(executedOf(mariadb(replicated, logged), { ...REPLICA, ofPrimary }).applied.get('0-1')).toBe(expected)
+  })
+
+  test('a replica whose log passes over a whole origin does not have it', () => {
+    const highest = new Map([...ofPrimary.highest, ['0-5', 50n]])
+    const { applied } = executedOf(mariadb('0-2-115', '0-5-50,0-2-115'), { ...REPLICA, ofPrimary: { ...ofPrimary, highest } })
+    expect(numbers(applied)).toEqual({ '0-5': 50n, '0-2': 115n })
   })
 
   test('a promoted server keeps what it has replicated', () => {

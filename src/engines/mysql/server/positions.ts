@@ -14,8 +14,8 @@ export interface Surroundings {
   readonly source?: string | undefined
   /** The answer to `GROUP`. */
   readonly group: Row
-  /** The primary's numbers, as far as they are known. */
-  readonly ofPrimary?: Vector | undefined
+  /** The primary's last known GTIDs. */
+  readonly ofPrimary?: Pick<Executed, 'own' | 'highest'> | undefined
 }
 
 /** Names one life of one server, in the same words for all processes. */
@@ -81,15 +81,41 @@ function ofMariadb(row: Row, { isPrimary, source, ofPrimary }: Surroundings): Ex
   const replicated = numbersOf(parseGtids(row.replicated ?? ''), 'highest')
   const applied = raised(new Map([...logged].filter(([origin]) => isPrimary || isOwn(origin))), replicated)
   for (const [last, number] of isPrimary ? [] : replicated) {
-    // Without a log of its own, a replica has the primary's older origins if its last transaction is the primary's.
-    const known = boundsReads(row, false) ? logged : number <= (ofPrimary?.get(last) ?? 0n) ? ofPrimary! : []
-    const domain = last.slice(0, last.indexOf('-') + 1)
-    const before = [...known].filter(([origin, end]) => origin.startsWith(domain) && end < number)
-    raised(applied, new Map(before))
+    const inLog = boundsReads(row, false) ? inDomainOf(last, logged) : []
+    for (const known of [inLog, originsBeforeLog(last, number, inLog, ofPrimary)]) {
+      raised(applied, new Map(known.filter(([, end]) => end < number)))
+    }
   }
 
   const own = new Set([row.own!, ...[...logged.keys()].filter(isOwn)])
   return { server, source, own: [...own], applied, highest: raised(logged, applied), hidesGaps: true }
+}
+
+/** An origin, and the number of its last transaction. */
+type End = readonly [origin: string, number: bigint]
+
+/**
+ * The primary's origins that ended before a replica's binary log began. The log of a replica that was seeded from a dump
+ * starts empty, and a replica may log nothing at all, so only the primary can name these origins.
+ *
+ * They count only if the replica's last transaction, `number` of the origin `last`, is in the primary's history. That includes
+ * a commit of the primary that is newer than its last poll, or a replica that keeps up with steady writes would never qualify.
+ *
+ * An origin does not count if the log has an entry that ends earlier, because the log would then name the origin unless the
+ * replica had skipped it. Entries that the primary lacks, such as those from loading the dump, say nothing about that order.
+ */
+function originsBeforeLog(last: string, number: bigint, inLog: readonly End[], primary: Surroundings['ofPrimary']): End[] {
+  if (primary === undefined) return []
+  const { own, highest } = primary
+  if (!own.includes(last) && number > (highest.get(last) ?? 0n)) return []
+
+  const shared = inLog.filter(([origin]) => highest.has(origin))
+  return inDomainOf(last, highest).filter(([, end]) => shared.every(([, logged]) => end < logged))
+}
+
+function inDomainOf(origin: string, numbers: Vector): End[] {
+  const domain = origin.slice(0, origin.indexOf('-') + 1)
+  return [...numbers].filter(([each]) => each.startsWith(domain))
 }
 
 function numbersOf(set: GtidSet, which: 'complete' | 'highest'): Map<string, bigint> {
