@@ -77,6 +77,12 @@ describe('commit wait', () => {
     ['COMMIT before Flush', id => ['begin', add(id)], () => [...extended('commit'), FLUSH], 'C COMMIT'],
     ['COMMIT AND CHAIN', id => ['begin', add(id)], () => [query('commit and chain')], 'C COMMIT'],
     ['a function in a SELECT', () => [], id => [query(`select add_item(${id})`)], 'C SELECT 1'],
+    [
+      'a cursor that writes',
+      () => [],
+      id => [query(`declare c cursor with hold for select add_item(${id})`)],
+      'C DECLARE CURSOR',
+    ],
     ['a procedure that fails behind its commit', () => [], id => [query(`call add_and_fail(${id})`)], 'E ERROR P0001'],
     // No ReadyForQuery follows, whose hold would cover the error.
     ['an error before Flush', () => [], id => [...extended(`call add_and_fail(${id})`), FLUSH], 'E ERROR P0001'],

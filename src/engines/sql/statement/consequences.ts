@@ -24,6 +24,7 @@
  * 2. A setting that is sent as a cursor is held. In a process without commit wait, one on a kept connection counts as a
  *    write that other processes would have wanted held.
  * 3. The proxy has no policies, never resends, ignores settings, and counts no SELECT as a write unless it locks rows.
+ *    For a DECLARE that only reads, it passes the cursor's query (`proxy/client/route/plain-cursor.ts`).
  * 4. On MySQL, a SELECT that takes a lock or sets a variable is a plain read. On PostgreSQL, `FOR SHARE` is a write.
  * 5. A cursor's read gets the policy only at the COMMIT of a transaction.
  * 6. The catalog does not show whether a view writes. The pool sends it as a plain read on a read-only connection, and again

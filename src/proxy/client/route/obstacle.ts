@@ -7,6 +7,7 @@ import { FRONT } from '../../wire/index.js'
 import type { Client } from '../state/client.js'
 import { meansTheSame } from '../state/prepared-statements.js'
 import type { Request } from '../state/request-reader.js'
+import { plainCursorQuery } from './plain-cursor.js'
 import { mayPrepareAway, onlyPrepares } from './preparation.js'
 import { readsAsWrite } from './read-scope.js'
 
@@ -101,7 +102,8 @@ function checkSteps(request: Request, prepares: boolean, client: Client): Destin
 
     const classified = state.classify(shape.text)
     const inStatement = statementObstacle(shape, classified) ?? contextObstacle(step, shape, classified, client)
-    if (inStatement !== undefined) return inStatement
+    if (inStatement !== undefined)
+      return awaitsCheck(shape, classified, client) ? { ...inStatement, kind: 'pending' } : inStatement
 
     const { readsSettings } = classified
     if (readsSettings !== 'any' && !state.need(readsSettings)) return COMPUTED_NAME
@@ -113,6 +115,11 @@ function checkSteps(request: Request, prepares: boolean, client: Client): Destin
   // A ping would make a deferred transaction begin on the primary.
   if (!readsTable && transaction.phase !== 'deferred') return because('no-table')
   return names.length === 0 ? TO_REPLICA : { kind: 'replica', settings: names }
+}
+
+/** After an idle time, a cursor waits for the check of the catalog as its query would. Otherwise its client would get a token. */
+function awaitsCheck(shape: Shape, { statement }: Classified, client: Client): boolean {
+  return statement.declaresCursor && plainCursorQuery(shape.statements[0], client)?.wasPlain === true
 }
 
 function settingsReadBy({ readsSettings }: Classified, { state }: Client): Iterable<string> {

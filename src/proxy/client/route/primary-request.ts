@@ -14,6 +14,7 @@ import type { Client } from '../state/client.js'
 import { CUT_BY_SIZE_WARNING, isCutBySize, type Request } from '../state/request-reader.js'
 import { tokensOf } from './local-answer.js'
 import { COMPUTED_NAME, leavesPortal, type Obstacle, readsNoTable } from './obstacle.js'
+import { plainCursorQuery } from './plain-cursor.js'
 import { requestedGuarantee } from './read-scope.js'
 
 /** Why the primary runs a request, and what is known of it from an attempt on the replicas. */
@@ -110,7 +111,7 @@ class PrimaryRequest {
   #noteStatement(step: WireStep, text: string): boolean {
     const { state } = this.#client
     const classified = state.classify(text)
-    const { kind, sets, takesSnapshot, onlyChangesSession } = classified.statement
+    const { kind, sets, takesSnapshot, onlyChangesSession, declaresCursor } = classified.statement
     state.noteStatement(text, classified)
 
     // A SET does not pin: the transaction stays open on the primary, so it keeps the setting.
@@ -119,7 +120,9 @@ class PrimaryRequest {
     this.#pins ||= pins
     this.#showsData ||= takesSnapshot && !onlyChangesSession && !readsNoTable(classified)
 
-    const { recordsPosition, isHeld, countsWrite } = consequencesOf(classified, { path: 'proxy', pins })
+    const query = declaresCursor ? plainCursorQuery(text, this.#client) : undefined
+    const sent = { path: 'proxy', pins: query === undefined ? pins : pinsTransaction(query) } as const
+    const { recordsPosition, isHeld, countsWrite } = consequencesOf(query ?? classified, sent)
     if (recordsPosition && !isHeld) step.write = 'skips-wait'
     step.countsAsWrite ||= countsWrite
 

@@ -27,6 +27,7 @@ import type { Request } from '../state/request-reader.js'
 import { answerTo, leadingStatement, type Result, runLocally } from './local-answer.js'
 import { mayMissLostWrite, warnOfLostWrite } from './lost-writes.js'
 import { because, chooseDestination, type Destination, type Obstacle, type Pending, type ToReplica } from './obstacle.js'
+import { cursorQueryOf } from './plain-cursor.js'
 import { onlyCloses, onlyPrepares, preparingSteps, withSync } from './preparation.js'
 import { type Fallback, noteOnPrimary, startsStatement } from './primary-request.js'
 import { requestedGuarantee } from './read-scope.js'
@@ -336,8 +337,9 @@ export class Router {
     const { context, state } = this.#client
     for (const { shape } of request) {
       // A read that replicas have served waits for a check of the catalog, as after an idle time.
-      const limitMs = () => (state.classify(shape!.text).standby ? CHECK_WAIT_MS : 0)
-      await state.catalog.classifier.ready(shape?.text, () => context.waitForCatalog, limitMs)
+      const text = cursorQueryOf(shape?.statements[0]) ?? shape?.text
+      const limitMs = () => (state.classify(text).standby ? CHECK_WAIT_MS : 0)
+      await state.catalog.classifier.ready(text, () => context.waitForCatalog, limitMs)
     }
 
     let found = chooseDestination(request, this.#client)

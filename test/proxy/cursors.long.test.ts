@@ -1,0 +1,92 @@
+/** Which cursors count as writes in the proxy: their client gets a token, and commit wait holds their answer. */
+import { subscribe, unsubscribe } from 'node:diagnostics_channel'
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import { openProxy, type RunningProxy } from '../../src/proxy/open-proxy.js'
+import { type Cluster, startCluster } from '../../src/testing/index.js'
+import { PATIENCE_MS } from '../support/patience.js'
+import { proxyOf } from './fixtures.js'
+import { keepFlushing } from './flushing.js'
+import { RawClient } from './raw-client.js'
+
+const SECRET = 'a secret of the tests, which is long enough'
+const SCHEMA = `CREATE TABLE countries AS SELECT 'Chile'::text AS name; CREATE TABLE visits (n int);
+  CREATE FUNCTION visit() RETURNS int LANGUAGE sql AS 'INSERT INTO visits VALUES (1) RETURNING 1';
+  CREATE FUNCTION total() RETURNS bigint STABLE LANGUAGE sql AS 'SELECT count(*) FROM countries';
+  CREATE VIEW visiting AS SELECT visit()`
+
+let cluster: Cluster
+let proxy: RunningProxy
+let stopFlushing: () => Promise<void>
+let holds = 0
+const countHold = () => holds++
+
+beforeAll(async () => {
+  subscribe('tidemark:acknowledged', countHold)
+  cluster = await startCluster({ replicas: 1, settings: { autovacuum: 'off' } })
+  await cluster.query('primary', SCHEMA)
+  await cluster.caughtUp()
+  stopFlushing = await keepFlushing(cluster.url('primary'))
+  const patient = { pollTimeoutMs: PATIENCE_MS, connectTimeoutMs: PATIENCE_MS, waitForCatalog: true, logger: { warn() {} } }
+  proxy = await openProxy({ nodes: cluster.urls, port: 0, secret: SECRET, guarantee: 'commit-wait', ...patient })
+})
+
+afterAll(async () => {
+  unsubscribe('tidemark:acknowledged', countHold)
+  await Promise.all([proxy?.close(), stopFlushing?.()])
+  await cluster?.close()
+})
+
+const AS_READ = { hasToken: false, isHeld: false }
+const AS_WRITE = { hasToken: true, isHeld: true }
+const held = (query: string) => [`declare c no scroll cursor with hold for ${query}`, 'fetch all from c', 'close c']
+const inTransaction = (query: string) => ['begin', `declare c cursor for ${query}`, 'fetch all from c', 'commit']
+
+async function effectsOf(client: RawClient, statements: readonly string[]) {
+  await client.value("set tidemark.token = 'none'")
+  const earlier = holds
+  for (const text of statements) await client.value(text)
+  return { hasToken: (await client.value('show tidemark.token')) !== 'none', isHeld: holds > earlier }
+}
+
+test.each([
+  [held('select name from countries')],
+  [held("select upper(name), count(*) from countries where name like 'C%' group by 1")],
+  [inTransaction('table countries')],
+  [['DECLARE /* for */ "cursor for ""x"""BINARY INSENSITIVE CURSOR WITH HOLD FOR(SELECT name FROM countries);']],
+])('a cursor that only reads counts as a read: %j', async statements => {
+  const client = await RawClient.open(proxy.url)
+  const run = () => client.value('close all').then(() => effectsOf(client, statements))
+  // The catalog may become uncertain at any time, and then a read records its position.
+  await expect.poll(run).toEqual(AS_READ)
+})
+
+test.each([
+  [inTransaction('select name from countries for update')],
+  [inTransaction('select * from (select name from countries for share) locked')],
+  [inTransaction('select pg_advisory_xact_lock(1)')],
+  [inTransaction('select visit()')],
+  [held('select * from visiting')],
+  [held('select total()')],
+  [['declare c cursor with hold for table countries; insert into visits values (2)']],
+])('a cursor that locks, reaches code or comes with a write counts as a write: %j', async statements => {
+  expect(await effectsOf(await RawClient.open(proxy.url), statements)).toEqual(AS_WRITE)
+})
+
+test.each([[held('table countries')], [inTransaction('table countries')]])(
+  'a cursor waits for the check of an uncertain catalog: %j',
+  async statements => {
+    const withDefaults = await proxyOf({ nodes: cluster.urls, secret: SECRET })
+    const client = await RawClient.open(withDefaults.url)
+    await expect.poll(() => effectsOf(client, statements)).toEqual(AS_READ)
+    const afterMigration = () => client.value("comment on table visits is 'changed'").then(() => effectsOf(client, statements))
+    await expect.poll(afterMigration).toEqual(AS_READ)
+  },
+)
+
+test('a cursor that only reads still pins its transaction', async () => {
+  const client = await RawClient.open(proxy.url)
+  await expect.poll(() => client.read('table countries')).toBe('Chile from the replica')
+  for (const text of ['begin', 'declare c cursor for table countries']) await client.value(text)
+  expect(await client.read('table countries')).toBe('Chile from the primary')
+  expect(await client.value('fetch all from c')).toBe('Chile')
+})
