@@ -1,13 +1,15 @@
 # Django middleware that carries tokens to Tidemark's proxy. See docs/proxy.md.
 import base64
+import logging
 import re
 import secrets
 import threading
 import time
+from contextlib import contextmanager, suppress
 from http.cookies import Morsel
 from urllib.parse import parse_qsl
 
-from django.db import ProgrammingError, connection
+from django.db import Error, InterfaceError, OperationalError, ProgrammingError, connection, connections
 from django.utils.cache import patch_cache_control
 
 TOKEN = re.compile(r"[\w-]{8,256}", re.ASCII)
@@ -36,6 +38,7 @@ STAMP = re.compile(r"(\d+)-(?:(\d{1,4})([sp]))?")  # The request's time, its dur
 FALLBACK = "unknown-fallback"  # Makes the middleware of 0.5.0 ask the primary.
 OVERFLOW = "unknown-overflow"  # Stands for the tokens that a burst left out.
 NO_TOKEN = re.compile(r"unknown-|AQ[E-H].{5}A{8}")  # These two, and the fallback of the Node middleware.
+LOST = "unknown-connection"  # Stands for the writes of a connection whose token could not be collected.
 
 issued = {}
 issued_lock = threading.Lock()
@@ -51,17 +54,25 @@ def set_tokens(tokens, latest=False):
     with connection.cursor() as cursor:
         cursor.execute("SET tidemark.token = %s", [",".join(["latest", *tokens] if latest else tokens)])
 
-def current_token():
-    with connection.cursor() as cursor:
-        try:
+def show_token(cursor):
+    try:
+        with connection.wrap_database_errors:
             cursor.execute("SHOW tidemark.token")
-        except ProgrammingError:  # A new connection to plain PostgreSQL.
-            return "none"
-        token = cursor.fetchone()[0]
+    except ProgrammingError:  # A new connection to plain PostgreSQL.
+        return "none"
+    token = cursor.fetchone()[0]
     return token if TOKEN.fullmatch(token) else "none"  # Plain PostgreSQL repeats the SET.
 
+def current_token():
+    with connection.cursor() as cursor:
+        return show_token(cursor)
+
 def read_latest(latest):
-    set_tokens(["none", current_token()], latest)
+    tokens = getattr(connection, "tidemark_tokens", None)
+    if tokens is None or tokens.driver is not None:
+        set_tokens(["none", current_token()], latest)
+    if tokens is not None:
+        tokens.latest = latest
 
 def has_credentials(request):
     fields = [*request.headers.items(), *parse_qsl(request.META.get("QUERY_STRING", ""))]
@@ -166,6 +177,99 @@ def begin(held, expired_before, unsure, may_write):
     set_tokens([*tokens, f"uncertain-before-{expired_before}"] if expired_before else tokens, latest=may_write)
     return current_token() if unsure or expired_before or len(held) > 1 else tokens[-1]
 
+@contextmanager
+def overriding(target, **attributes):
+    """Sets attributes of one object, and restores what it had before."""
+    earlier = {name: value for name, value in vars(target).items() if name in attributes}
+    vars(target).update(attributes)
+    try:
+        yield
+    finally:
+        for name in attributes:
+            delattr(target, name)
+        vars(target).update(earlier)
+
+class RequestTokens:
+    """Sets a request's tokens on each connection that it uses, and collects them before that connection leaves."""
+
+    def __init__(self, held, expired_before, unsure, may_write):
+        self.db = connections["default"]
+        self.needs = (held, expired_before, unsure)
+        self.latest = may_write
+        self.driver = None  # The driver's connection that has the tokens now.
+        self.before = None  # The token for what the client has sent. Both are None until the first query.
+        self.token = None
+        self.is_lost = False
+
+    @contextmanager
+    def following(self):
+        """Django has no signal for close(), and its execute_wrapper() misses copy() and callproc(), which can write."""
+        db = self.db
+        create_cursor, close = db.create_cursor, db.close
+
+        def create_cursor_with_tokens(*args, **kwargs):
+            if self.driver is not db.connection:
+                self.give()
+            return create_cursor(*args, **kwargs)
+
+        def close_without_tokens():
+            db.validate_thread_sharing()
+            self.leave()
+            close()
+
+        with overriding(db, create_cursor=create_cursor_with_tokens, close=close_without_tokens, tidemark_tokens=self):
+            try:
+                yield
+            finally:
+                self.leave()
+
+    def give(self):
+        self.leave()
+        self.driver = self.db.connection
+        try:
+            if self.token is None:
+                self.token = self.before = begin(*self.needs, self.latest)
+            else:
+                set_tokens(["none", self.token, *([LOST] if self.is_lost else [])], self.latest)
+        except BaseException:
+            self.driver = None
+            raise
+
+    def collect(self):
+        """Bypasses Django's cursors, which may reconnect, and would then show the token of another connection."""
+        driver, self.driver = self.driver, None
+        if driver is None:
+            return
+
+        self.is_lost = True
+        try:
+            with self.db.wrap_database_errors, driver.cursor() as cursor:
+                self.token = show_token(cursor)
+                self.is_lost = False
+                cursor.execute("SET tidemark.token = ''")
+        except Error:
+            driver.close()  # Its next user must not inherit the token.
+            raise
+
+    def leave(self):
+        with suppress(Error):
+            self.collect()
+
+    def finish(self):
+        """Returns the token for the response. Raises if the request has left uncommitted writes."""
+        try:
+            self.collect()
+        except (InterfaceError, OperationalError):
+            self.db.close()
+
+        if self.is_lost:
+            # Only the proxy can sign a token which says that the client may have written.
+            try:
+                self.token = current_token()
+            except (InterfaceError, OperationalError) as error:
+                logging.getLogger("tidemark").warning("The response's token may lack the request's writes: %s", error)
+        return self.token
+
 def hand_over(response, token, is_new, cookies, in_header):
     lines = cookies.issue(token, is_new) if is_new or len(cookies.short) > 1 else []
     if not (lines or is_new or len(in_header) > 1):
@@ -190,13 +294,14 @@ def tidemark_tokens(get_response):
         held = cookies.tokens | in_header
         unsure = has_credentials(request)
         may_write = request.method not in ("GET", "HEAD", "OPTIONS")
-        try:
-            before = begin(held, cookies.expired_before, unsure, may_write)
+        tokens = RequestTokens(held, cookies.expired_before, unsure, may_write)
+        with tokens.following():
             response = get_response(request)
-            token = current_token()
-        finally:
-            set_tokens([])
+            token = tokens.finish()
+        if token is None:  # Without a query, the client keeps its tokens.
+            return response
 
+        before = tokens.before
         can_wait = token == before or (unsure and not held and not may_write)
         if token != "none" and not (can_wait and is_shared(request, response)):
             hand_over(response, token, token != before, cookies, in_header)

@@ -122,6 +122,157 @@ class TidemarkTokens
     end
   end
 
+  # Sets a request's tokens on each connection that it uses, and collects them before that connection leaves.
+  class RequestTokens
+    LOST = 'unknown-connection' # Stands for the writes of a connection whose token could not be collected.
+    RUNNING = Concurrent::Map.new # Not in thread locals, which ActionController::Live copies to its thread.
+
+    # The thread or fiber to which Active Record leases a connection.
+    def self.owner
+      defined?(ActiveSupport::IsolatedExecutionState) ? ActiveSupport::IsolatedExecutionState.context : Thread.current
+    end
+
+    def self.current = RUNNING[owner]
+
+    attr_reader :before # The token for what the client has sent, or nil until the first query.
+    attr_writer :latest
+
+    def initialize(held, expired_before, unsure, may_write)
+      @pool = ActiveRecord::Base.connection_pool
+      @needs = [unsure ? 'unsure' : 'none', *("uncertain-before-#{expired_before}" if expired_before.positive?), *held]
+      @is_merged = unsure || expired_before.positive? || held.many?
+      @latest = may_write
+    end
+
+    # Runs the request. Returns the block's result, and the token for the response, which is nil without a query.
+    def follow
+      outer = RUNNING.get_and_set(self.class.owner, self)
+      [yield, finish]
+    ensure
+      outer ? RUNNING[self.class.owner] = outer : RUNNING.delete(self.class.owner)
+      leave(@db)
+    end
+
+    # Call it before each statement.
+    def give(db)
+      return if @is_paused || db.equal?(@db) || !db.equal?(@pool.active_connection?)
+
+      leave(@db)
+      pause { @token ? set(db, ['none', @token, *(LOST if @is_lost)]) : set_first(db) }
+      @db = db
+      @driver = db.tidemark_driver
+      # Rails 7.2 would release the connection after each query. Reads stay in order only on one connection.
+      @pool.lease_connection if @pool.respond_to?(:lease_connection)
+    end
+
+    # Call it before a connection goes to its next user, who must not inherit the tokens.
+    def leave(db) = collect(db) { db.disconnect! }
+
+    # Takes the token from a connection. Yields if the connection may have kept it.
+    # It bypasses the adapter, which may reconnect, and would then show the token of another connection.
+    def collect(db)
+      return unless db && db.equal?(@db)
+
+      @db = nil
+      @is_lost = true
+      db.lock.synchronize do
+        raise PG::UnableToSend, 'an abandoned query is still running' if @driver.transaction_status == PG::PQTRANS_ACTIVE
+
+        @token = show
+        @is_lost = false
+        @driver.async_exec("SET tidemark.token = ''")
+      end
+    rescue PG::Error => e
+      yield e if block_given?
+    end
+
+    # Rails may reconnect within a statement, after `give`, so the new session gets the tokens at once.
+    def renew(db, &block)
+      had_tokens = db.equal?(@db)
+      collect(db)
+      pause(&block).tap { give(db) if had_tokens }
+    end
+
+    private
+
+    def pause
+      was_paused = @is_paused
+      @is_paused = true
+      yield
+    ensure
+      @is_paused = was_paused
+    end
+
+    def set(db, tokens) = db.execute("SET tidemark.token = #{db.quote([*('latest' if @latest), *tokens].join(','))}")
+
+    def set_first(db)
+      set(db, @needs)
+      @token = @before = @is_merged ? TidemarkTokens.current_token(db) : @needs.last
+    end
+
+    def show
+      @driver.async_exec('SHOW tidemark.token').getvalue(0, 0)[TOKEN] || 'none'
+    rescue PG::UndefinedObject
+      'none'
+    end
+
+    # Raises if the request has left uncommitted writes.
+    def finish
+      db = @db
+      collect(db) do |error|
+        was_open = db.transaction_open?
+        db.disconnect!
+        raise error if was_open
+      end
+      recover if @is_lost
+      @token
+    end
+
+    # Only the proxy can sign a token which says that the client may have written.
+    def recover
+      @pool.with_connection do |db|
+        db.verify!
+        @token = TidemarkTokens.current_token(db)
+      end
+    rescue ActiveRecord::ActiveRecordError, PG::Error => e
+      Rails.logger.warn("Tidemark: the response's token may lack the request's writes: #{e.message}")
+    end
+  end
+
+  # Subscribes to the start of each statement.
+  module Statements
+    def self.start(_name, _id, payload) = payload[:connection] && RequestTokens.current&.give(payload[:connection])
+
+    def self.finish(*) = nil
+  end
+
+  # Rails has no callbacks for these methods.
+  module Adapter
+    def tidemark_driver = @raw_connection || @connection
+
+    def raw_connection
+      RequestTokens.current&.give(self)
+      super
+    end
+
+    def disconnect!
+      RequestTokens.current&.collect(self)
+      super
+    end
+
+    def reconnect!(**) = RequestTokens.current ? RequestTokens.current.renew(self) { super } : super
+
+    def reset! = RequestTokens.current ? RequestTokens.current.renew(self) { super } : super
+  end
+
+  # The callback for :checkin holds the pool's lock, so a query in it would stop all other threads.
+  module Pool
+    def checkin(db)
+      RequestTokens.current&.leave(db)
+      super
+    end
+  end
+
   # Plain PostgreSQL repeats the SET, or does not know the name on a new connection.
   def self.current_token(db)
     db.execute('SHOW tidemark.token').getvalue(0, 0)[TOKEN] || 'none'
@@ -130,6 +281,10 @@ class TidemarkTokens
   end
 
   def self.read_latest(latest)
+    request = RequestTokens.current
+    request&.latest = latest
+    return if request && request.before.nil?
+
     ActiveRecord::Base.connection_pool.with_connection do |db|
       tokens = [latest ? 'latest' : 'none', current_token(db)]
       db.execute("SET tidemark.token = #{db.quote(tokens.join(','))}")
@@ -146,21 +301,15 @@ class TidemarkTokens
     held = cookies.tokens | in_header
     unsure = credentials?(request)
     may_write = !(request.get? || request.head? || request.options?)
-    expired = "uncertain-before-#{cookies.expired_before}" if cookies.expired_before.positive?
-    needs = [unsure ? 'unsure' : 'none', *('latest' if may_write), *expired]
-    ActiveRecord::Base.connection_pool.with_connection do |db|
-      db.execute("SET tidemark.token = #{db.quote((needs + held).join(','))}")
-      before = unsure || expired || held.many? ? self.class.current_token(db) : held.first
-      status, headers, body = @app.call(env)
-      token = self.class.current_token(db)
-      response = Rack::Response::Raw.new(status, headers)
-      can_wait = token == before || (unsure && held.empty? && !may_write)
-      stays = token == 'none' || (can_wait && shared?(request, response))
-      hand_over(response, token, token != before, cookies, in_header) unless stays
-      [status, headers, body]
-    ensure
-      db.execute('RESET tidemark.token')
-    end
+    tokens = RequestTokens.new(held, cookies.expired_before, unsure, may_write)
+    (status, headers, body), token = tokens.follow { @app.call(env) }
+    return [status, headers, body] if token.nil? # Without a query, the client keeps its tokens.
+
+    response = Rack::Response::Raw.new(status, headers)
+    can_wait = token == tokens.before || (unsure && held.empty? && !may_write)
+    stays = token == 'none' || (can_wait && shared?(request, response))
+    hand_over(response, token, token != tokens.before, cookies, in_header) unless stays
+    [status, headers, body]
   end
 
   private
@@ -200,4 +349,10 @@ class TidemarkTokens
   end
 end
 
+ActiveSupport.on_load(:active_record) do
+  require 'active_record/connection_adapters/postgresql_adapter'
+  ActiveRecord::ConnectionAdapters::PostgreSQLAdapter.prepend(TidemarkTokens::Adapter)
+  ActiveRecord::ConnectionAdapters::ConnectionPool.prepend(TidemarkTokens::Pool)
+end
+ActiveSupport::Notifications.subscribe('sql.active_record', TidemarkTokens::Statements)
 Rails.application.config.middleware.insert_after ActionDispatch::Executor, TidemarkTokens

@@ -11,6 +11,7 @@ import { LOGINS, NO_LOGINS } from '../http/credential-names.js'
 import { isLastingLine, TestDatabase } from '../http/fixtures.js'
 import { pgBouncerMissing, pgBouncerTracksParameters, type Settings, startPgBouncer } from '../support/pgbouncer.js'
 import { whilePaused } from '../support/replicas.js'
+import { proxyOf } from './fixtures.js'
 import { keepFlushing } from './flushing.js'
 import { RawClient } from './raw-client.js'
 
@@ -374,6 +375,97 @@ for (const framework of FRAMEWORKS) {
         }
       }
     })
+
+    test('a request without a query needs no primary, and its client keeps its tokens', async ({ skip }) => {
+      const [one] = await appsOr(skip)
+      const browser = new Browser()
+      for (const { response } of [await browser.post(one), await browser.post(one)]) browser.keep(response.headers)
+
+      const own = await startCluster({ replicas: 0 })
+      onTestFinished(() => own.close())
+      await own.query('primary', 'create table notes (id int primary key); insert into notes values (0)')
+      const proxy = await proxyOf({ nodes: own.urls, secret: SECRET, failoverWaitMs: 0 })
+      const app = await startApp(framework, proxy.url)
+      expect(await statusOf(`${app}/notes/0`)).toBe(200)
+
+      await own.stop('primary')
+      for (const headers of [{}, { authorization: 'Bearer a' }, browser.headers]) {
+        for (const path of ['probe', 'probe?latest']) {
+          const page = await fetch(`${app}/${path}`, { headers })
+          expect([page.status, ...tokensOf(page)], path).toEqual([200])
+        }
+      }
+      expect(await statusOf(`${app}/notes/0`)).toBe(500)
+    })
+
+    test('at 2 s of lag, an author reads her write back, also after a request without a query', async ({ skip }) => {
+      const [one, other] = await appsOr(skip)
+      await cluster.lag(REPLICA, 2_000)
+      onTestFinished(() => cluster.lag(REPLICA, 0))
+      const browser = new Browser()
+      const id = await browser.write(one)
+      browser.keep((await fetch(`${one}/probe`, { headers: browser.headers })).headers)
+      expect(await browser.read(other, id)).toMatch(/^found/)
+      await expect.poll(() => browser.read(other, id)).toBe('found on the replica')
+    })
+
+    // These are GETs, whose reads depend on the token alone.
+    test.for([
+      'transaction,read',
+      'copy,read',
+      'read,release,write,read',
+      'write,release,read',
+      'write,release',
+      'read,reconnect,write,read',
+      'write,reconnect,read',
+      'abort,transaction,read',
+      'write,abort,read',
+      'write,abort',
+      'write,lose',
+      'write,lose,release,read',
+    ])('the token has the write of a request that does %s', async (steps, { skip }) => {
+      const [one, other] = await appsOr(skip)
+      await pauseReplica()
+      const [browser, id] = [new Browser(), ++lastId]
+      const response = await fetch(`${one}/steps/${id}?do=${steps}`, { headers: browser.headers })
+      expect(response.status).toBe(200)
+      expect(await response.text()).toMatch(steps.endsWith('read') ? /1$/ : /^$/)
+
+      browser.keep(response.headers)
+      expect(await browser.read(other, id)).toBe('found on the primary')
+      await expect.poll(() => new Browser().read(other, id)).toBe('missed on the replica')
+    })
+
+    test.for(['release', 'reconnect'])(
+      'after a %s, a request keeps its guarantee, and gets no new token',
+      async (step, { skip }) => {
+        const [app] = await appsOr(skip)
+        await pauseReplica()
+        const author = new Browser()
+        const id = await author.write(app)
+        const run = async (steps: string, init?: RequestInit) => {
+          const response = await fetch(`${app}/steps/${id}?do=${steps}`, init)
+          return [await response.text(), ...tokensOf(response)]
+        }
+
+        await expect.poll(() => run(`read,${step},read`)).toEqual(['0,0'])
+        await expect.poll(() => run(`read,${step},read`, { headers: author.headers })).toEqual(['1,1'])
+        await expect.poll(() => run(`read,latest,${step},read`).then(([found]) => found)).toBe('0,1')
+        expect((await run(`read,${step},read`, { method: 'PUT' }))[0]).toBe('1,1')
+      },
+    )
+
+    if (framework.name === 'Django') {
+      test('a form with a choice field stays public, and its visitor gets no token', async ({ skip }) => {
+        const [app] = await appsOr(skip)
+        const visitForm = async () => {
+          const page = await fetch(`${app}/form`)
+          expect(await page.text()).toContain('<option value="0">')
+          return [page.headers.get('cache-control'), ...tokensOf(page)]
+        }
+        await expect.poll(visitForm).toEqual(['max-age=60, public'])
+      })
+    }
 
     test('a streamed body reads latest', async ({ skip }) => {
       const note = await unreplicatedNote((await appsOr(skip))[0])

@@ -5,9 +5,10 @@ from socketserver import ThreadingMixIn
 from urllib.parse import urlparse
 from wsgiref.simple_server import WSGIRequestHandler, WSGIServer, make_server
 
+from django import forms
 from django.conf import settings
 from django.core.wsgi import get_wsgi_application
-from django.db import connection, models
+from django.db import Error, connection, models, transaction
 from django.http import HttpResponse, StreamingHttpResponse
 from django.urls import path
 
@@ -49,7 +50,59 @@ def note(request, id):
         return HttpResponse(cursor.fetchone()[0], status=200 if found else 404)
 
 
-urlpatterns = [path("notes/<int:id>", note)]
+def form(request):
+    field = forms.ModelChoiceField(Note.objects.filter(id=0))
+    return HttpResponse(field.widget.render("note", None), headers={"Cache-Control": "max-age=60, public"})
+
+
+def probe(request):
+    if "latest" in request.GET:
+        read_latest(True)
+    return HttpResponse("alive")
+
+
+def lose_connection():
+    try:
+        connection.cursor().execute("SELECT pg_terminate_backend(pg_backend_pid())")
+    except Error:
+        pass
+
+
+def abort():
+    try:
+        with transaction.atomic():
+            Note.objects.create(id=-1)
+            connection.close()
+            raise RuntimeError("in the transaction")
+    except RuntimeError:
+        pass
+
+
+def steps(request, id):
+    """Runs the steps that the query names, and answers with the results of the reads."""
+    found = []
+
+    def copy():
+        with connection.cursor() as cursor, cursor.copy("COPY notes FROM STDIN") as rows:
+            rows.write_row([id])
+
+    actions = {
+        "read": lambda: found.append(Note.objects.filter(id=id).count()),
+        "write": lambda: Note.objects.create(id=id),
+        "transaction": transaction.atomic(lambda: Note.objects.create(id=id)),
+        "copy": copy,
+        "latest": lambda: read_latest(True),
+        "release": lambda: connection.close(),
+        "reconnect": lambda: (connection.close(), connection.connect()),
+        "lose": lose_connection,
+        "abort": abort,
+    }
+    for name in request.GET["do"].split(","):
+        actions[name]()
+    return HttpResponse(",".join(map(str, found)))
+
+
+urlpatterns = [path("notes/<int:id>", note), path("steps/<int:id>", steps), path("form", form), path("probe", probe)]
 
 
 class Server(ThreadingMixIn, WSGIServer):

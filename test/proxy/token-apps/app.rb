@@ -15,7 +15,11 @@ class App < Rails::Application
   initializer('tidemark') { eval(ENV.fetch('MIDDLEWARE'), TOPLEVEL_BINDING) }
 end
 App.initialize!
-App.routes.draw { match 'notes/:id', to: 'notes#show', via: :all }
+App.routes.draw do
+  match 'notes/:id', to: 'notes#show', via: :all
+  match 'steps/:id', to: 'steps#run', via: :all
+  get 'probe', to: 'steps#probe'
+end
 
 class Note < ActiveRecord::Base; end
 
@@ -41,6 +45,58 @@ class NotesController < ActionController::API
     # Without this header, Rack::ETag reads the whole body within the request.
     headers['Last-Modified'] = Time.now.httpdate
     self.response_body = Enumerator.new { |body| body << Note.where(id: id).count.to_s }
+  end
+end
+
+class StepsController < ActionController::API
+  # Runs the steps that the query names, and answers with the results of the reads.
+  def run
+    @found = []
+    params[:do].split(',').each { |name| send("do_#{name}") }
+    render plain: @found.join(',')
+  ensure
+    Note.connection_pool.checkin(@taken) if @taken
+  end
+
+  def probe
+    do_latest if params.key?(:latest)
+    render plain: 'alive'
+  end
+
+  private
+
+  def do_read = @found << Note.uncached { Note.where(id: params[:id]).count }
+
+  def do_write = Note.connection.execute("INSERT INTO notes VALUES (#{params[:id].to_i})")
+
+  def do_transaction = Note.create!(id: params[:id])
+
+  def do_copy
+    driver = Note.connection.raw_connection
+    driver.copy_data('COPY notes FROM STDIN') { driver.put_copy_data("#{params[:id]}\n") }
+  end
+
+  def do_latest = TidemarkTokens.read_latest(true)
+
+  # Somebody else takes the released connection, so the request goes on with another.
+  def do_release
+    Note.connection_pool.release_connection
+    @taken = Note.connection_pool.checkout
+  end
+
+  def do_reconnect = Note.connection.reconnect!
+
+  def do_lose
+    Note.connection.execute('SELECT pg_terminate_backend(pg_backend_pid())')
+  rescue ActiveRecord::ActiveRecordError
+    nil
+  end
+
+  # Rails 6.1 throws the connection away.
+  def do_abort
+    Note.transaction { Note.connection.execute('DO $$ BEGIN RAISE serialization_failure; END $$') }
+  rescue ActiveRecord::SerializationFailure
+    nil
   end
 end
 
