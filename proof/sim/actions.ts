@@ -142,7 +142,9 @@ async function read(plan: ActionPlan, noted: Noted, context: ActionContext, sign
   // The replicas are the same as before, and positions only grow. So a replica that lacks the write now also lacked it when the
   // pin ended.
   if (letGo && after !== undefined && after.who === before?.who) noted.unpinnedBehind = after.lacking
-  const served = outcome && !isNarrow ? context.look(outcome.node) : undefined
+  // A precaution can make a read `latest`, too. By table, it then needs only the commits to the keys that it reads.
+  const isLatestByTable = context.byTable && outcome?.guarantee === 'latest' && plan.action !== 'snapshot'
+  const served = outcome && !isNarrow && !isLatestByTable ? context.look(outcome.node) : undefined
   // Within one life, a server's positions only grow. So a write that it lacks now was also missing when it served the read.
   if (served !== undefined && incarnations.get(outcome!.node) === served.incarnation) noted.served = served.values
 }

@@ -72,6 +72,7 @@ test.each([
   [99000739, 'a burst fills the slots of `sticky()`, so pinned reads go to the next rung'],
   [1330197, "a quorum serves a client with another user's token while the primary is down"],
   [1330302, 'a stray is promoted after a process has chosen its primary, but before its start has ended'],
+  [129000019, 'a precaution makes a read `latest` by table, and its replica lacks a write to another table'],
 ])('seed %i: %s', async seed => {
   const { violations, operations } = await playSchedule(STORED.find(each => each.seed === seed))
   expect(violations).toEqual([])
