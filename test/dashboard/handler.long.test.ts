@@ -10,10 +10,11 @@ import { Hono } from 'hono'
 import Koa from 'koa'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import type { Explanation } from '../../src/core/routing/explain.js'
+import { PRESET_NAMES, type PresetName } from '../../src/core/routing/presets.js'
 import { VirtualClock } from '../../src/core/support/virtual-clock.js'
 import { dashboard, toNodeListener } from '../../src/dashboard/index.js'
 import type { Tidemark } from '../../src/engines/postgres/index.js'
-import { notReady } from '../../src/index.js'
+import { COMMITTED, notReady } from '../../src/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { CompiledCli } from '../cli/compiled-cli.js'
 import { openWaiting } from '../support/database.js'
@@ -186,6 +187,45 @@ describe('where a read would go', () => {
     } finally {
       await cluster.resume('replica-1')
     }
+  })
+
+  /** Returns a function that asks a dashboard about the token of a new write, and then makes that read. */
+  async function explainerWith(preset: PresetName) {
+    const own = await openWaiting(cluster, { preset })
+    const page = dashboard(own)
+    onTestFinished(async () => {
+      page.close()
+      await own.close()
+      await cluster.resume('replica-1')
+      await cluster.lag('replica-1', 0)
+    })
+
+    return async () => {
+      const session = own.session(undefined, { writePolicy: COMMITTED })
+      await session.query('CREATE TABLE IF NOT EXISTS seen (id int); INSERT INTO seen VALUES (1)')
+      const [headers, body] = [{ 'content-type': 'application/json' }, JSON.stringify({ token: session.token() })]
+      const response = await page(new Request('http://localhost/explain', { method: 'POST', headers, body }))
+
+      const reader = own.session(session.token())
+      await reader.query('SELECT * FROM seen')
+      return { answer: ((await response.json()) as Explanation).answer, ...reader.lastOutcome }
+    }
+  }
+
+  test.each(PRESET_NAMES)('with the preset %s and a paused replica: to the primary, like the read', async preset => {
+    const explainAndRead = await explainerWith(preset)
+    await cluster.pause('replica-1')
+
+    const answer = preset === 'quorum' ? /^The freshest of 2 servers would serve it\.$/ : /primary would serve it\.$/
+    await expect.poll(explainAndRead).toMatchObject({ answer: expect.stringMatching(answer), node: 'primary' })
+  })
+
+  test('a read that waits for a replica and gets it: to that replica first', async () => {
+    const explainAndRead = await explainerWith('token-fence')
+    await cluster.lag('replica-1', 200)
+
+    const answer = 'It would wait up to 1000 ms for a replica to catch up and serve it. Otherwise: primary would serve it.'
+    await expect.poll(explainAndRead).toMatchObject({ answer, node: 'replica-1', wait: 'succeeded' })
   })
 
   test('with any other token: as without one, and with the reason', async () => {
