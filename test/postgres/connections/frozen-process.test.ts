@@ -1,9 +1,9 @@
 /** A serverless platform freezes the process between requests. Meanwhile a gateway forgets the idle connections. */
-import type pg from 'pg'
+import pg from 'pg'
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { listen } from '../../core/fixtures.js'
-import { openWaiting, portOf, withPort } from '../../support/database.js'
+import { openWaiting, portOf, until, withPort } from '../../support/database.js'
 import { freezableClock } from '../../support/freezable-clock.js'
 import { tcpProxy } from '../../support/tcp-proxy.js'
 
@@ -38,8 +38,7 @@ async function behindGateway(pool: pg.PoolConfig = {}) {
 }
 
 test("the pool's idle timer counts from a connection's last use", async () => {
-  // Only a connection with a lifetime waits in the driver's pool.
-  const { clock, write } = await behindGateway({ maxLifetimeSeconds: 3_600 })
+  const { clock, write } = await behindGateway()
   const timers = vi.spyOn(globalThis, 'setTimeout')
   onTestFinished(() => timers.mockRestore())
   const isShortened = async () => {
@@ -50,19 +49,68 @@ test("the pool's idle timer counts from a connection's last use", async () => {
   await expect.poll(isShortened).toBe(true)
 })
 
-test.for([0, 1])('idle connections close on time without a further request, down to a min of %i', async min => {
-  const { clock, db } = await behindGateway({ min })
+test("each connection that rests goes back to the driver's pool", async () => {
+  const { clock, db } = await behindGateway()
   const { pool } = db.primary
   const [first, second] = [await pool.connect(), await pool.connect()]
-  const openAfter = (minutes: number) => {
-    clock.freeze(minutes * MINUTE)
-    return pool.totalCount
-  }
+  // Ends the sweep that the startup has scheduled.
+  clock.freeze(200)
+  const timers = vi.spyOn(globalThis, 'setTimeout')
+  onTestFinished(() => timers.mockRestore())
 
+  // The second one has only just been released when the first goes back.
   first.release()
-  expect(openAfter(5)).toBe(2)
+  clock.freeze(90)
   second.release()
-  expect([openAfter(4), openAfter(2), openAfter(5), openAfter(60)]).toEqual([2, 1, min, min])
+  for (const ms of [20, 200]) clock.freeze(ms)
+  expect(timers.mock.calls.filter(([, ms = 0]) => ms > 9 * MINUTE)).toHaveLength(2)
+})
+
+test.for([0, 1])('idle connections close without a further request, down to a min of %i', async min => {
+  const { clock, db } = await behindGateway({ min })
+  const { pool } = db.primary
+  const clients = [await pool.connect(), await pool.connect()]
+  const pids = clients.map(client => Reflect.get(client, 'processID'))
+
+  for (const client of clients) client.release()
+  clock.freeze(11 * MINUTE)
+  await expect.poll(() => pool.totalCount).toBe(min)
+
+  const { rows } = await pool.query('SELECT pg_backend_pid() AS pid')
+  expect(pids.includes(rows[0].pid)).toBe(min === 1)
+})
+
+/** For each pooled client that is closed from now on: whether its socket keeps the process alive until the server answers. */
+function watchClosings(): boolean[] {
+  const holdsProcess: boolean[] = []
+  const { end } = pg.Client.prototype
+  const spy = vi.spyOn(pg.Client.prototype, 'end').mockImplementation(function (this: pg.Client, ...args: unknown[]) {
+    if ('release' in this) holdsProcess.push(Reflect.get(this.connection.stream, '_handle').hasRef())
+    return Reflect.apply(end, this, args)
+  })
+  onTestFinished(() => spy.mockRestore())
+  return holdsProcess
+}
+
+test('with allowExitOnIdle, closing an overdue connection does not keep the process alive', async () => {
+  const { clock, db } = await behindGateway({ allowExitOnIdle: true })
+  const client = await db.primary.pool.connect()
+  const holdsProcess = watchClosings()
+
+  client.release()
+  clock.freeze(60 * MINUTE)
+  await until(() => holdsProcess.length > 0, 'the connection is closed')
+  expect(holdsProcess).not.toContain(true)
+})
+
+test("closing an idle process's own connections does not keep it alive", async () => {
+  const db = await openWaiting(cluster, { guarantee: 'latest', idleAfterMs: 300, pool: { allowExitOnIdle: true } })
+  onTestFinished(() => db.close())
+  const holdsProcess = watchClosings()
+
+  await db.pool.query('SELECT * FROM notes')
+  await until(() => holdsProcess.length > 0, 'the process rests')
+  expect(holdsProcess).not.toContain(true)
 })
 
 test('each use of an idle connection postpones its end', async () => {

@@ -205,11 +205,9 @@ export function isQueryable(client: pg.ClientBase): boolean {
   return _queryable === true && !_ending
 }
 
-/** Sets whether the client's socket keeps the process alive. */
-export function holdProcess(client: pg.ClientBase, holds: boolean): void {
-  const handle = client as { ref?(): void; unref?(): void }
-  if (holds) handle.ref?.()
-  else handle.unref?.()
+/** From now on, the client's socket does not keep the process alive. */
+export function allowExit(client: pg.ClientBase): void {
+  ;(client as { unref?(): void }).unref?.()
 }
 
 /** The id that the server, or a pooler, gave the connection when it was opened. */

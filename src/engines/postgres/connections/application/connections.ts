@@ -10,7 +10,7 @@
  * 2. A read that was routed by a remembered position is sent only on a connection to the same incarnation.
  * 3. Otherwise the read is routed again. A connection to another incarnation is checked again or closed (`reuse-rules.ts`).
  *
- * The idle connections of Tidemark's own pools usually stay out of the driver's pool (`idle-leases.ts`).
+ * A connection of Tidemark's own pools stays out of the driver's pool for a moment after its use (`idle-leases.ts`).
  *
  * **Order of reading.** `#acquire` and `#resetOrKeep` in this file, then `reuse-rules.ts` and `resets.ts`.
  */
@@ -29,8 +29,9 @@ import { EarlyConnection } from '../../../sql/connections/early-connection.js'
 import { noteRelease } from '../../../sql/connections/repeated-set-up.js'
 import type { PostgresNodeSpec } from '../../config.js'
 import { clientsOf } from '../../driver/client-fields.js'
-import { type Connection, type Driver, destroy } from '../../driver/driver.js'
+import { allowExit, type Connection, type Driver, destroy } from '../../driver/driver.js'
 import { connectTimedOut } from '../../driver/driver-errors.js'
+import { nextIdleClient, stopIdleTimers, takeIdleClient } from '../../driver/idle-clients.js'
 import { LOGIN_TIMEOUT_MS, limitLogins } from '../../driver/limit-logins.js'
 import { onOwnConnection } from '../../driver/own-connection.js'
 import { requestClient } from '../../driver/request-client.js'
@@ -156,10 +157,25 @@ export class Connections {
   /** Returns an idle connection, if one needs no wait. Never opens a connection. */
   take(): PooledLease | undefined {
     this.#early.noteRequest()
-    const lease = this.#idle.takeCurrent()
+    const lease = this.#idle.size > 0 ? this.#idle.takeCurrent() : this.#takeCurrentFromPool()
     // See `close`.
     if (lease !== undefined && this.#announcedAt !== undefined) lease.leasedAt = this.#clock.now()
     return lease
+  }
+
+  #takeCurrentFromPool(): PooledLease | undefined {
+    const next = this.#ownsPool ? nextIdleClient(this.pool) : undefined
+    const tag = next && this.#check.tagOf(next)
+    return tag !== undefined && this.#reuse.isCurrent(tag) ? this.#lease(takeIdleClient(this.pool)!, tag) : undefined
+  }
+
+  /** Returns the idle connection that is next in turn, whatever it needs before its use. */
+  #takeAny(): Connection | undefined {
+    const lease = this.#idle.takeAny()
+    if (lease === undefined) return this.#ownsPool ? takeIdleClient(this.pool) : undefined
+
+    this.#leased.delete(lease)
+    return lease.connection
   }
 
   /** Opens a connection for the first request of a waking process, if the pool has none. */
@@ -202,7 +218,13 @@ export class Connections {
     this.#opening?.then(() => this.endAll()).catch(() => {})
 
     this.replaceAll()
-    this.#idle.clear()
+    for (let idle = this.#takeAny(); idle !== undefined; idle = this.#takeAny()) {
+      // The socket stays open until the server closes it, which a frozen server never does.
+      if (this.pool.options.allowExitOnIdle) allowExit(idle)
+      inBackground(() => idle.release(true))
+    }
+
+    // The application's own pool hands out its idle connections only through `connect`.
     for (let idle = this.pool.idleCount - this.pool.waitingCount; idle > 0; idle--) {
       this.pool.connect((_, connection) => connection?.release(true))
     }
@@ -237,16 +259,15 @@ export class Connections {
   #acquire(request: Request): void {
     if (request.isWithdrawn) return
 
-    // 1. Take an idle connection, preferably one that is ready.
+    // 1. Take the idle connection that was used last.
     const ready = this.take()
     if (ready !== undefined) {
       request.callback(undefined, ready)
       return
     }
-    const outdated = this.#idle.takeAny()
+    const outdated = this.#takeAny()
     if (outdated !== undefined) {
-      this.#leased.delete(outdated)
-      this.#handOut(outdated.connection, request)
+      this.#handOut(outdated, request)
       return
     }
 
@@ -329,13 +350,11 @@ export class Connections {
     this.onGivenBack?.(lease)
   }
 
-  /** Keeps a connection that needs no reset out of the pool, unless the pool needs it back. */
+  /** Keeps a connection that needs no reset out of the pool for a moment, unless the pool needs it back. */
   #keepOrReturn(lease: PooledLease, discard: boolean): void {
-    const { tag, isLent } = lease
-    tag.leftState = 'none'
-    lease.isLent = false
+    lease.tag.leftState = 'none'
 
-    const isKept = this.#ownsPool && !discard && !this.#isClosing && this.#idle.add(lease, isLent)
+    const isKept = this.#ownsPool && !discard && !this.#isClosing && this.#idle.add(lease)
     if (!isKept) this.#returnToPool(lease, discard)
   }
 
@@ -389,7 +408,10 @@ export class Connections {
     this.deadlines.close()
     this.#staggered.stop()
     this.#idle.clear()
-    if (this.#ownsPool) await this.pool.end()
+    if (!this.#ownsPool) return
+
+    stopIdleTimers(this.pool)
+    await this.pool.end()
   }
 
   #lease(connection: Connection, tag: Tag): PooledLease {

@@ -1,36 +1,33 @@
 /**
- * The idle connections of one of Tidemark's own pools. They wait here rather than in the driver's pool, which hands one out only
- * through its queue, with a deadline, after a `process.nextTick` that an application's fake timers may hold back.
+ * The connections of one of Tidemark's own pools that were released a moment ago. Most are needed again at once, and each trip
+ * through the driver's pool costs a timer, two events and a new lease.
  *
- * The pool's options still hold. This list applies `idleTimeoutMillis`, `min` and `allowExitOnIdle` itself. Only the pool can apply
- * `maxLifetimeSeconds` and `maxUses`, so with the first a connection stays here just for a moment, and with the second not at all.
+ * **The pool alone applies its options:** `idleTimeoutMillis`, `min`, `allowExitOnIdle`, `maxLifetimeSeconds` and `maxUses`. So a
+ * connection that rests goes back to it, which also shows a tracer's gauges that the connection is idle. If an option could fall
+ * due earlier, or while the connection is in constant use, the connection does not stay here at all.
  *
  * The pool counts these connections as in use. So no request may wait in the pool while this list has a connection.
  */
 import type pg from 'pg'
 import type { Clock, Timer } from '../../../../core/support/clock.js'
-import { MAX_TIMER_MS } from '../../../../core/support/kinds.js'
-import { type Connection, holdProcess, isQueryable } from '../../driver/driver.js'
+import { type Connection, isQueryable } from '../../driver/driver.js'
 import type { PooledLease } from './lease.js'
 import type { ReuseRules } from './reuse-rules.js'
 
-/** After this idle time, a connection with a lifetime goes back to the pool, and `allowExitOnIdle` takes effect. */
-const BRIEF_MS = 100
-/** A connection with a lifetime goes back after this time even if it is in constant use. */
-const MAX_HELD_MS = 1_000
+/** How often the list is swept. A connection that has rested this long by then goes back to the pool. */
+const KEEP_MS = 100
 const NEVER = Number.POSITIVE_INFINITY
 
 type ReturnToPool = (lease: PooledLease, discard: boolean) => void
 
 export class IdleLeases {
-  /** The connection used last is at the end, and is taken first. */
+  /** The connection used last is at the end, and is taken first, as in the pool. */
   readonly #leases: PooledLease[] = []
   readonly #pool: pg.Pool
   readonly #reuse: ReuseRules
   readonly #clock: Clock
   readonly #returnToPool: ReturnToPool
   #sweeper: Timer | undefined
-  #nextSweepAt = NEVER
 
   constructor(pool: pg.Pool, reuse: ReuseRules, clock: Clock, returnToPool: ReturnToPool) {
     this.#pool = pool
@@ -47,103 +44,77 @@ export class IdleLeases {
     return this.#leases.includes(lease)
   }
 
-  /** Returns false if the connection must go back to the pool instead. `wasLent`: the application has had the driver's client. */
-  add(lease: PooledLease, wasLent: boolean): boolean {
-    const { tag, connection, leasedAt } = lease
-    const { idleSince = leasedAt } = tag
+  /** Returns false if the connection must go back to the pool instead. */
+  add(lease: PooledLease): boolean {
+    const { tag, connection } = lease
     const isFit = !tag.broken && tag.ending === undefined && isQueryable(connection) && !this.#reuse.needsReplacement(tag)
     if (!isFit || this.#pool.waitingCount > 0) return false
 
-    const { maxUses = NEVER, maxLifetimeSeconds, allowExitOnIdle } = this.#pool.options
-    const timeoutMs = this.#idleTimeoutMs
-    if (maxUses !== NEVER || timeoutMs <= BRIEF_MS) return false
-    if (maxLifetimeSeconds && (wasLent || idleSince - leasedAt > MAX_HELD_MS)) return false
+    const { maxUses = NEVER, maxLifetimeSeconds, idleTimeoutMillis } = this.#pool.options
+    if (maxUses !== NEVER || maxLifetimeSeconds || (Number(idleTimeoutMillis) || NEVER) <= KEEP_MS) return false
 
-    lease.sweepAt = idleSince + (maxLifetimeSeconds || allowExitOnIdle ? BRIEF_MS : timeoutMs)
     this.#leases.push(lease)
-    if (lease.sweepAt < this.#nextSweepAt) this.#schedule(lease.sweepAt)
+    this.#sweeper ??= this.#startSweeper()
     return true
   }
 
-  /** Returns a connection that can go to its next user as it is. */
+  /**
+   * Returns the connection used last, if it can go to its next user as it is. Behind a balanced address, a search for
+   * such a connection would find the same server each time, and the connections to the other servers would time out.
+   */
   takeCurrent(): PooledLease | undefined {
-    for (let index = this.#leases.length - 1; index >= 0; index--) {
-      if (this.#reuse.isCurrent(this.#leases[index]!.tag)) return this.#takeAt(index)
-    }
-    return undefined
+    const last = this.#leases.at(-1)
+    return last !== undefined && this.#reuse.isCurrent(last.tag) ? this.#leases.pop() : undefined
   }
 
-  /** Returns a connection that may first need a check, a reset or a replacement. */
+  /** Returns the connection used last, which may first need a check, a reset or a replacement. */
   takeAny(): PooledLease | undefined {
-    return this.#takeAt(this.#leases.length - 1)
+    return this.#leases.pop()
   }
 
   /** Removes a connection from this list, if it is there. */
   remove(connection: Connection): PooledLease | undefined {
-    return this.#takeAt(this.#leases.findIndex(lease => lease.connection === connection))
+    const index = this.#leases.findIndex(lease => lease.connection === connection)
+    return index < 0 ? undefined : this.#leases.splice(index, 1)[0]
   }
 
   /** Gives all connections back to the pool. */
   clear(): void {
-    this.#schedule(NEVER)
+    this.#sweeper?.cancel()
+    this.#sweeper = undefined
     for (const lease of this.#leases.splice(0)) this.#giveBack(lease)
   }
 
-  get #idleTimeoutMs(): number {
-    return Number(this.#pool.options.idleTimeoutMillis) || NEVER
-  }
-
-  #takeAt(index: number): PooledLease | undefined {
-    if (index < 0) return undefined
-
-    const lease = index === this.#leases.length - 1 ? this.#leases.pop()! : this.#leases.splice(index, 1)[0]!
-    if (this.#pool.options.allowExitOnIdle) holdProcess(lease.connection, true)
-    return lease
-  }
-
-  #schedule(time: number): void {
-    this.#sweeper?.cancel()
-    this.#nextSweepAt = time
-    if (time === NEVER) return
-
-    const delayMs = Math.min(MAX_TIMER_MS, Math.max(1, Math.ceil(time - this.#clock.now())))
-    this.#sweeper = this.#clock.setTimer(() => this.#sweep(), delayMs)
+  #startSweeper(): Timer {
+    return this.#clock.setTimer(() => this.#sweep(), KEEP_MS)
   }
 
   #sweep(): void {
-    const now = this.#clock.now()
-    const { maxLifetimeSeconds, allowExitOnIdle } = this.#pool.options
+    // The oldest go first, so that the pool gets them in the order of their release.
+    while (this.#leases.length > 0 && this.#idleMsOf(this.#leases[0]!) >= KEEP_MS) this.#giveBack(this.#leases.shift()!)
 
-    for (const lease of this.#leases.filter(({ sweepAt }) => sweepAt < now)) {
-      const { tag, connection, leasedAt } = lease
-      if (maxLifetimeSeconds || this.#reuse.isExpired(tag)) {
-        if (this.remove(connection) !== undefined) this.#giveBack(lease)
-        continue
-      }
+    this.#sweeper = this.#leases.length > 0 ? this.#startSweeper() : undefined
+  }
 
-      // The pool grows only while no connection is idle, so one that `min` has spared needs no timer until its next use.
-      const expiresAt = (tag.idleSince ?? leasedAt) + this.#idleTimeoutMs
-      lease.sweepAt = expiresAt < now ? NEVER : expiresAt
-      if (allowExitOnIdle) holdProcess(connection, false)
-    }
-
-    this.#schedule(Math.min(...this.#leases.map(({ sweepAt }) => sweepAt)))
+  #idleMsOf({ tag, leasedAt }: PooledLease): number {
+    return this.#clock.now() - (tag.idleSince ?? leasedAt)
   }
 
   /**
-   * Closes an expired connection. For another, the pool's idle timeout is shortened by the time that it has already been idle.
-   * Vercel suspends a process 100 ms after the idle timeout, so a later timer would never fire.
+   * Shortens the pool's idle timeout by the time that the connection has already been idle. Vercel suspends a process
+   * 100 ms after the idle timeout, so a later timer would never fire.
+   *
+   * Even an overdue connection is left for the pool to close. A discarded one would miss `allowExitOnIdle`, and its socket would
+   * keep the process alive until the server closes it, which a frozen server never does.
    */
   #giveBack(lease: PooledLease): void {
     const { options } = this.#pool
     const { idleTimeoutMillis } = options
-    const idleMs = this.#clock.now() - (lease.tag.idleSince ?? lease.leasedAt)
-    const discard = lease.tag.broken || this.#reuse.isExpired(lease.tag)
 
     // The pool reads this option when it starts the connection's idle timer, in `release`.
-    if (idleTimeoutMillis) options.idleTimeoutMillis = Math.max(1, Math.round(idleTimeoutMillis - idleMs))
+    if (idleTimeoutMillis) options.idleTimeoutMillis = Math.max(1, Math.round(idleTimeoutMillis - this.#idleMsOf(lease)))
     try {
-      this.#returnToPool(lease, discard)
+      this.#returnToPool(lease, lease.tag.broken)
     } finally {
       options.idleTimeoutMillis = idleTimeoutMillis
     }

@@ -96,9 +96,6 @@ export class PooledLease implements Lease {
   readonly tag: Tag
   /** When the connection left the pool. During a shutdown, when its present user got it. */
   leasedAt: number
-  /** While the connection is idle: when `IdleLeases` must next apply the pool's options to it. */
-  sweepAt = 0
-  isLent = false
   /** Whether the connection is closed at its release, whatever its user says. */
   isSpoiled = false
   /** Whether the reset has travelled with the last statement. */
@@ -161,7 +158,6 @@ export class PooledLease implements Lease {
     this.isReset = this.connection.getTransactionStatus?.() === 'I' && noteReset(this.connection, rows).length === 0
   }
   lend(pipeline: boolean): void {
-    this.isLent = true
     this.#pipelined = setPipelined(this.connection, pipeline)
   }
   release(discard = false): void {
