@@ -6,6 +6,7 @@ export {
   type FencedCacheOptions,
   fencedCache,
 } from './core/cache/fenced-cache.js'
+export type { Audience } from './core/database/audience.js'
 export type { CanaryResult, Events, FailoverWaitState, RerouteReason } from './core/events/events.js'
 export type { HistogramSnapshot } from './core/events/histogram.js'
 export type { Logger } from './core/events/operator-log.js'

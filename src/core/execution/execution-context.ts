@@ -17,6 +17,7 @@ import type { TokenlessGuarantee } from '../token/history.js'
 import type { Engine, EngineNode, FullServerRules, Lease, NodeSpec } from './engine.js'
 import type { LostWrites } from './errors.js'
 import type { LostWriteDetector } from './lost-write-detector.js'
+import type { PendingShares } from './pending-shares.js'
 import type { RetryRule } from './replica-errors.js'
 
 /**
@@ -84,6 +85,8 @@ export interface ExecutionContext<L extends Lease, N extends EngineNode<L>> exte
   readonly watched: () => Promise<void> | undefined
   /** The other regions that take writes. Default: there are none. */
   readonly regions?: Regions | undefined
+  /** @internal Default: `db.shareWrites()` stores nothing. */
+  readonly pendingShares?: PendingShares | undefined
 }
 
 /** A lease (a connection in use), and the node that it leads to. */

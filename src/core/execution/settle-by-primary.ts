@@ -34,8 +34,8 @@ export function settleByPrimary(session: Session, context: SettlingContext): Pro
   // A floor that is added later may be newer than the answer.
   const { timed } = floors
   return pollPrimary(context, position => {
-    if (needsOnlyFloor) timed?.noteAnswer(position)
-    else session.settle(position, doubts)
+    if (needsOnlyFloor || timed?.objects !== undefined) timed?.noteAnswer(position)
+    if (!needsOnlyFloor) session.settle(position, doubts)
   })
 }
 

@@ -5,6 +5,7 @@
  * - **That of expired tokens** stands for writes whose tokens the client has lost (`timed-floor.ts`).
  * - **That of a redirect** stands for the rows that its request has read (`redirect-floor.ts`).
  * - **That of other users** stands for what the client wrote before a change of user (`other-user-floor.ts`).
+ * - **That of included objects** stands for writes that others have shared (`object-floor.ts`).
  *
  * Floors stay beside the session's own positions, because a join could not be undone. A read without a primary must be able to
  * leave them out (`execution/floors.ts`).
@@ -12,6 +13,7 @@
 import type { Position } from '../position/position.js'
 import type { Clock } from '../support/clock.js'
 import { type History, includesHistory, joinHistories } from '../token/history.js'
+import type { ObjectFloor } from './object-floor.js'
 import { joinRedirects, type Redirect } from './redirect-floor.js'
 import { laterOf, type PositionAfter, TimedFloor } from './timed-floor.js'
 
@@ -52,7 +54,7 @@ export class Floors {
 
   /** Whether {@link timed} is for rows that this user has not written, which are not worth waiting for a silent primary. */
   get leavesSilentPrimary(): boolean {
-    return this.#redirect !== undefined || this.#hasOtherUsers
+    return this.#redirect !== undefined || this.#hasOtherUsers || this.#timed?.objects !== undefined
   }
 
   /** A copy with the same floors. It shares the primary's answer for {@link timed}, which holds for both. */
@@ -116,13 +118,19 @@ export class Floors {
     this.addAfter(time)
   }
 
+  /** Reads need the writes that have been shared for these objects until now. */
+  addObjects(objects: ObjectFloor): void {
+    const { clock, positionAfter } = this.#context
+    this.#timed = laterOf(this.#timed, new TimedFloor(clock.wallNow(), positionAfter, { objects }))
+  }
+
   /** Tokens need not pass the redirect on any more. This session's reads keep its floor. */
   endRedirect(): void {
     this.#redirect = undefined
   }
 
-  /** The primary has answered a query of this session with `position`. */
+  /** The primary has answered a query of this session with `position`. An object may have been included since it was sent. */
   noteAnswer(position: Position): void {
-    if (!position.isZero) this.#timed?.noteAnswer(position)
+    if (!position.isZero) this.#timed?.withoutObjects?.noteAnswer(position)
   }
 }

@@ -1,4 +1,5 @@
 import type { Position } from '../position/position.js'
+import type { SharedWrites } from '../store/shared-writes.js'
 import type { StoredPositions } from '../store/stored-positions.js'
 import type { Clock } from '../support/clock.js'
 import type { TokenCodec } from '../token/codec.js'
@@ -17,6 +18,8 @@ export interface SharedBySessions<S> {
   /** Whether the database's writes wait, so that a session may have the guarantee `commit-wait`. Default false. */
   readonly hasCommitWait?: boolean | undefined
   readonly stored?: StoredPositions | undefined
+  /** @internal `undefined`: the token store has no positions of objects. */
+  readonly sharedWrites?: SharedWrites | undefined
   /**
    * Whether a known position in the present primary's log includes everything that the session's reads must see.
    * Never rejects.

@@ -14,8 +14,16 @@
  */
 import type { Position } from '../position/position.js'
 import { EMPTY_HISTORY, type History, joinHistories, UNCERTAIN_HISTORY } from '../token/history.js'
+import type { ObjectFloor } from './object-floor.js'
 
 export type PositionAfter = (time: number) => Position | undefined
+
+/** What a floor with included objects stands for. If the positions of both parts are known, they replace the time. */
+interface Parts {
+  readonly objects: ObjectFloor
+  /** The floor for all other reasons. It has no parts itself. */
+  readonly rest?: TimedFloor | undefined
+}
 
 export class TimedFloor {
   /** Milliseconds since 1970. Never in the future. */
@@ -23,16 +31,34 @@ export class TimedFloor {
   /** The primary's answer to a query that the session has sent. */
   #queriedPosition: Position | undefined
   readonly #positionAfter: PositionAfter | undefined
+  readonly #parts: Parts | undefined
   #joined: { readonly of: History; readonly floor: Position | undefined; readonly history: History } | undefined
 
-  constructor(before: number, positionAfter: PositionAfter | undefined) {
+  constructor(before: number, positionAfter: PositionAfter | undefined, parts?: Parts) {
     this.before = before
     this.#positionAfter = positionAfter
+    this.#parts = parts
+  }
+
+  /** See `object-floor.ts`. `undefined`: the session has included no object. */
+  get objects(): ObjectFloor | undefined {
+    return this.#parts?.objects
+  }
+
+  /** This floor without the included objects. `undefined`: there is no other reason for it. */
+  get withoutObjects(): TimedFloor | undefined {
+    return this.#parts === undefined ? this : this.#parts.rest
   }
 
   /** `undefined`: no position is known to include the writes. */
   get floor(): Position | undefined {
-    return this.#positionAfter?.(this.before) ?? this.#queriedPosition
+    return this.#positionOfParts ?? this.#positionAfter?.(this.before) ?? this.#queriedPosition
+  }
+
+  get #positionOfParts(): Position | undefined {
+    const ofObjects = this.#parts?.objects.position
+    const rest = this.#parts?.rest
+    return rest === undefined ? ofObjects : ofObjects && rest.floor?.join(ofObjects)
   }
 
   /** `position` answers a query that was sent after {@link before}. */
@@ -55,9 +81,20 @@ export class TimedFloor {
     }
     return this.#joined.history
   }
+
+  /** A floor that covers both. The later time is not enough if the token store may lower one of them. */
+  join(other: TimedFloor): TimedFloor {
+    const later = other.before > this.before ? other : this
+    const [own, others] = [this.objects?.orElse(this.floor), other.objects?.orElse(other.floor)]
+    const objects = own && others ? own.join(others) : (own ?? others)
+    if (objects === undefined) return later
+
+    const rest = laterOf(this.withoutObjects, other.withoutObjects)
+    return new TimedFloor(later.before, this.#positionAfter, { objects, rest })
+  }
 }
 
-/** The one of two that covers both. */
+/** A floor that covers both. */
 export function laterOf(a: TimedFloor | undefined, b: TimedFloor | undefined): TimedFloor | undefined {
-  return a === undefined || (b !== undefined && b.before > a.before) ? b : a
+  return a === undefined || b === undefined || a === b ? (a ?? b) : a.join(b)
 }

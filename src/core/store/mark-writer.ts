@@ -28,12 +28,16 @@ export class MarkWriter {
   #marks: readonly SentMark[] = []
   #setting: Promise<Attempt> | undefined
   #lastWriteAt = Number.NEGATIVE_INFINITY
-  /** A write was acknowledged without a mark, and no mark has been set since. */
   #owesMark = false
   #isClosed = false
 
   constructor(context: MarkContext) {
     this.#context = context
+  }
+
+  /** Whether a write was acknowledged without a mark, and no mark has been set since. */
+  get owesMark(): boolean {
+    return this.#owesMark
   }
 
   /** Resolves when a write that was committed before this call may be acknowledged. Never rejects. */
@@ -85,11 +89,11 @@ export class MarkWriter {
 
     const answer = await settleWithin(clock, GIVE_UP_MS, () => row.set(row.processName), { keepAlive: false })
     if ('cause' in answer) return 'failed'
+    this.#owesMark = false
     if (answer.value === UNAVAILABLE) return UNAVAILABLE
 
     const current = this.#marks.filter(mark => isWithin(COVERS_MS, mark.sent, sent))
     this.#marks = [...current, { sent, term, knownAt: clock.now() + HOLD_MS }]
-    this.#owesMark = false
     return 'set'
   }
 

@@ -38,6 +38,8 @@ export interface StoredPositionsOptions {
   readonly log?: MarkContext['log']
   /** Default: there is no mark, and the store is always trusted. */
   readonly mark?: MarkContext | undefined
+  /** See `PrimarySamples.after`. Default: no position is known. */
+  readonly positionAfter?: (time: number) => Position | undefined
 }
 
 export class StoredPositions {
@@ -50,13 +52,17 @@ export class StoredPositions {
   readonly #mark: MarkContext | undefined
   readonly #writer: MarkWriter | undefined
   readonly #reader: MarkReader | undefined
+  readonly #positionAfter: StoredPositionsOptions['positionAfter']
   readonly #heldWrites = new Set<Promise<void>>()
   /** After a failed lookup, only one lookup per `LOOKUP_RETRY_MS` tries the store. `undefined`: the last one worked. */
   #nextLookUpAt: number | undefined
+  /** The last call of {@link distrust}, in milliseconds since 1970. */
+  #distrustedAt: number | undefined
   #renewal: Timer | undefined
   #isClosed = false
 
-  constructor(store: TokenStore, clock: Clock, timeoutMs: number, { db = DEFAULT_NAME, log, mark }: StoredPositionsOptions = {}) {
+  constructor(store: TokenStore, clock: Clock, timeoutMs: number, options: StoredPositionsOptions = {}) {
+    const { db = DEFAULT_NAME, log, mark, positionAfter } = options
     this.earlyReads = new EarlyReads(log)
     this.#store = store
     this.#clock = clock
@@ -64,6 +70,7 @@ export class StoredPositions {
     this.#health = new StoreHealth(db, clock, log)
     this.#backlog = new StoreBacklog(store, clock, this.#health)
     this.#mark = mark
+    this.#positionAfter = positionAfter
     this.#writer = mark && new MarkWriter(mark)
     this.#reader = mark && new MarkReader(mark)
   }
@@ -77,9 +84,24 @@ export class StoredPositions {
 
   /** Stores the position of a user's write. Resolves when the write may be acknowledged. Never rejects. */
   raise(user: string, position: Position): Promise<void> {
-    const held = this.#storeOrMark(user, position).finally(() => this.#heldWrites.delete(held))
+    return this.hold(this.#storeOrMark(user, position))
+  }
+
+  /** Makes {@link drain} wait for `storing`. */
+  hold(storing: Promise<void>): Promise<void> {
+    const held = storing.finally(() => this.#heldWrites.delete(held))
     this.#heldWrites.add(held)
     return held
+  }
+
+  /**
+   * The store lacks a committed write, and will not get it. Resolves when that write may be acknowledged: from then on, every
+   * {@link floor} includes it. A store without a mark serves only this process, so the time is enough. Never rejects.
+   */
+  async distrust(): Promise<void> {
+    this.#distrustedAt = this.#clock.wallNow()
+    await this.#writer?.cover()
+    this.#keepMark()
   }
 
   /**
@@ -118,8 +140,9 @@ export class StoredPositions {
   }
 
   /** See {@link MarkReader.floor}. */
-  floor(): Promise<Position | undefined> | Position {
-    return this.#reader?.floor() ?? Position.zero
+  floor(): Promise<Position | undefined> | Position | undefined {
+    if (this.#reader !== undefined) return this.#reader.floor()
+    return this.#distrustedAt === undefined ? Position.zero : this.#positionAfter?.(this.#distrustedAt)
   }
 
   /** Lets the store forget positions that every replica has applied. Never rejects. */
@@ -164,12 +187,13 @@ export class StoredPositions {
     return 'value' in answer
   }
 
-  /** Renews the mark until the store has caught up. */
+  /** Renews the mark until the store has caught up, and until the primary has taken one that is owed. */
   #keepMark(): void {
     if (this.#isClosed || this.#writer === undefined) return
     this.#renewal ??= this.#clock.setTimer(() => {
       this.#renewal = undefined
-      if (!this.#backlog.isBehind) return
+      const owesMark = this.#distrustedAt !== undefined && this.#writer?.owesMark === true
+      if (!this.#backlog.isBehind && !owesMark) return
       this.#writer?.renew()
       this.#keepMark()
     }, RENEW_MS / 2)

@@ -6,6 +6,7 @@
 import { waitsWith } from '../commit-wait/commit-wait.js'
 import type { EngineNode, Lease } from '../execution/engine.js'
 import { type ExecutionContext, policyOf } from '../execution/execution-context.js'
+import { addKeys, type OpenTransaction } from '../execution/pending-shares.js'
 import { Position } from '../position/position.js'
 import { keepWritten } from '../read/own-values.js'
 import type { KeptValue, KeptWrite } from '../routing/session-cache.js'
@@ -34,6 +35,8 @@ export class TransactionRecord<L extends Lease> {
   /** `undefined` until a session has an open transaction here, so a single statement needs none. */
   puts: PendingPuts | undefined
   readonly #context: ExecutionContext<L, EngineNode<L>>
+  /** Set while `db.shareWrites()` can wait for this transaction. */
+  #shares: OpenTransaction | undefined
   #scopes: Set<ScopeId> | undefined
   #hasUnscopedWrite = false
   /** How many of the first {@link sessions} count this transaction as open. */
@@ -117,6 +120,31 @@ export class TransactionRecord<L extends Lease> {
     if (isUndone || isEnd || !isOpen) this.puts.note(isCommitted ? 'committed' : 'undone')
   }
 
+  /**
+   * Call it after each statement. If that `mayHaveCommitted`, this shares the writes for which `db.shareWrites()` has asked, and
+   * resolves when that is done. `undefined`: there is nothing to wait for. Never rejects.
+   */
+  share(isOpen: boolean, mayHaveCommitted: boolean): Promise<void> | undefined {
+    const { pendingShares } = this.#context
+    const sharing = mayHaveCommitted && this.#shares !== undefined ? pendingShares?.committed(this.#shares) : undefined
+
+    if (!isOpen) this.#closeShares()
+    else if (this.mayHaveWritten || !this.#isReadOnly) this.#shares ??= pendingShares?.open(this)
+    return sharing
+  }
+
+  /** The transaction of `earlier` continues here, on another connection. */
+  takeSharesOf(earlier: TransactionRecord<L>): void {
+    const keys = earlier.#shares?.keys
+    if (keys !== undefined && this.#shares !== undefined) addKeys(this.#shares, keys)
+    earlier.#closeShares()
+  }
+
+  #closeShares(): void {
+    if (this.#shares !== undefined) this.#context.pendingShares?.close(this.#shares)
+    this.#shares = undefined
+  }
+
   /** Keeps rows until the transaction ends. */
   stage(session: Session, key: string, value: KeptValue | undefined): void {
     this.#staged ??= []
@@ -146,6 +174,7 @@ export class TransactionRecord<L extends Lease> {
   letGo(): void {
     while (this.#openCount > 0) this.sessions[--this.#openCount]!.causal.closeTransaction()
     this.puts?.close()
+    this.#closeShares()
     this.#isReadOnly = false
   }
 

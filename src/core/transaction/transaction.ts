@@ -271,6 +271,11 @@ export class Transaction<L extends Lease, K extends L = L> {
     this.#record.stage(session, key, value)
   }
 
+  /** @internal The open transaction of `earlier` has moved here, so `db.shareWrites()` waits for this commit. */
+  continueFrom(earlier: Transaction<L, K>): void {
+    this.#record.takeSharesOf(earlier.#record)
+  }
+
   /** Gives the connection back. Call it once. `discard`: the connection is closed, not reused. Default false. */
   release(discard = false): void {
     this.node.noteWorkEnded()
@@ -376,6 +381,7 @@ export class Transaction<L extends Lease, K extends L = L> {
     const authors = isUndone || isOpen ? undefined : record.sessions
     const writers = authors && !record.getsPolicy ? [] : authors
     const { policy } = record
+    const sharing = record.share(isOpen, mayHavePublished(step.statement, effect, answer))
     if (recordsEnd) await this.#enter(position, sentAt, !isUndone)
     putStaged?.(isUndone ? undefined : endPosition)
     if (!isOpen) record.puts?.close(endPosition)
@@ -386,6 +392,7 @@ export class Transaction<L extends Lease, K extends L = L> {
     if (!isOpen) this.#clear()
 
     // 5. An error is held here. After a success the caller waits, and can release the connection first.
+    if (sharing !== undefined && !answer.isLost) await sharing
     if (held !== undefined && error !== undefined) await held
     const acknowledge = this.#acknowledgerOf(effect, writers, position, policy, held)
     return { result, error, isOpen, served, authors, acknowledge }
@@ -515,6 +522,13 @@ function needsBound({ statement, session }: Step, hasRows: boolean): boolean {
 /** Whether a statement that leaves a transaction open may have committed an earlier one, as COMMIT AND CHAIN does. */
 function mayHaveCommitted({ kind, commits, transactionAfter, mayCommit }: StatementFacts, isUndone: boolean): boolean {
   return mayCommit || (!isUndone && transactionAfter === 'open' && kind !== 'begin' && (kind !== 'end' || commits))
+}
+
+/** Whether others may see the transaction's writes after this statement. A text with several statements may fail after its COMMIT. */
+function mayHavePublished(statement: StatementFacts, { isOpen, isUndone }: StepEffect, { isLost }: StepAnswer<unknown>): boolean {
+  if (mayHaveCommitted(statement, isUndone)) return true
+  if (isOpen || !isUndone) return !isOpen
+  return statement.kind === 'end' ? isLost === true && statement.commits : statement.kind === 'unknown'
 }
 
 function showsData({ kind }: StatementFacts): boolean {

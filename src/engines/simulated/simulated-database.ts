@@ -1,5 +1,6 @@
 /** Tidemark on simulated servers. A simulated process calls `simulatedDatabase()`, as a real one calls `tidemark()`. */
 
+import { type Audience, SHARES_IN_REGIONS } from '../../core/database/audience.js'
 import { Database } from '../../core/database/database.js'
 import { DATABASE_OPTIONS, type DatabaseConfig } from '../../core/database/database-config.js'
 import type { NodeStatus } from '../../core/database/node-status.js'
@@ -7,6 +8,7 @@ import { otherRegion, remoteRegionConfig } from '../../core/database/other-regio
 import type { SessionOptions, Tokens } from '../../core/session/session.js'
 import type { TokenStore } from '../../core/store/token-store.js'
 import type { Clock } from '../../core/support/clock.js'
+import { ConfigurationError } from '../../core/support/errors.js'
 import { having, object } from '../../core/support/kinds.js'
 import { checkOptions, type Kind, type Kinds } from '../../core/support/options.js'
 import type { SimulatedCluster } from './cluster.js'
@@ -139,6 +141,15 @@ export class SimulatedDatabase {
   /** Writes on the primary, outside any session. */
   write(values: WriteValues, options: WriteOptions = {}): Promise<readonly Row[]> {
     return writeValues(this.#context.executor, 'primary', values, options)
+  }
+
+  /**
+   * Makes other users see everything that has been committed so far, as `shareWrites` of a real database does. A simulation has
+   * no current session, so pass the caller's. Without one, a call inside a transaction also takes effect at once.
+   */
+  async shareWrites(audience: Audience, session?: SimulatedSession): Promise<void> {
+    if (this.#context.hasRegions) throw new ConfigurationError(SHARES_IN_REGIONS)
+    await this.#database.shareWrites(audience, session)
   }
 
   /** Adds a server while the simulation runs. See `Database.addNode`. */

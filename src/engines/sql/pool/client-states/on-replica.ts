@@ -200,6 +200,7 @@ export class OnReplica<T extends SqlTypes> implements ClientState<T> {
       throw error
     }
 
+    primary.transaction.continueFrom(this.#replica.transaction)
     await client.moveTo(primary, this.#plain)
     await this.#replica.leave()
 
