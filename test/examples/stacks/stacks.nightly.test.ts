@@ -9,6 +9,7 @@ import { whilePaused } from '../../support/replicas.js'
 import { Browser } from '../browser.js'
 import { INSTALL_TIMEOUT_MS, type InstalledExample, installExample } from '../install-example.js'
 import { answerOf, type Connect, load, overHttp, overSocketIo, overTrpc, overWs } from './clients.js'
+import { testMcp } from './mcp.js'
 import { testMysqlOrms } from './mysql-orms.js'
 import { testPostgraphile } from './postgraphile.js'
 import { testPrismaOptions } from './prisma-options.js'
@@ -98,6 +99,7 @@ describe('tidemark/websocket', () => {
 })
 
 testRecipes(() => example)
+testMcp(() => example)
 testPostgraphile(() => example)
 testMysqlOrms(() => example)
 testPrismaOptions(() => example)
