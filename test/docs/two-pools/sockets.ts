@@ -3,7 +3,11 @@ import { type EventEmitter, once } from 'node:events'
 import express from 'express'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import type { Tidemark } from '../../../src/engines/postgres/index.js'
-import { newId, useServers, WHERE } from '../../orm/servers.js'
+import { readYourWrites } from '../../../src/http/express.js'
+import { memoryTokenStore } from '../../../src/index.js'
+import { Browser } from '../../examples/browser.js'
+import { newId, REPLICA, useServers, WHERE } from '../../orm/servers.js'
+import { whilePaused } from '../../support/replicas.js'
 import { runGuide, urlOf } from './guide.js'
 
 type Socket = EventEmitter & { send(text: string): void; terminate(): void }
@@ -59,5 +63,84 @@ export function testGuideSockets(loadWs: () => Ws): void {
 
       await expect.poll(() => chat('key')).toBe('undefined finds 0')
     })
+  })
+
+  describe('a WebSocket that logs in with its first message', () => testFirstMessageLogin(loadWs))
+}
+
+function testFirstMessageLogin(loadWs: () => Ws): void {
+  const servers = useServers('postgres')
+
+  /** The socket's first message is its user. Each later one saves a note, and HTTP looks for notes. */
+  async function serve(options: string) {
+    const { WebSocketServer } = loadWs()
+    const withStore = { names: { store: memoryTokenStore() }, changes: { 'secret,': 'secret, store,' }, result: 'db' }
+    const db = await runGuide<Tidemark>(servers, 'one pool for all replicas', withStore)
+
+    const app = express().use(readYourWrites(db, { user: req => req.get('x-user') }))
+    app.get('/:id', async (req, res) => {
+      res.json((await db.replica.pool.query('SELECT id FROM notes WHERE id = $1', [req.params.id])).rowCount === 1)
+    })
+    const server = app.listen(0, '127.0.0.1')
+
+    const names = { db, server, WebSocketServer, userOfKey: async () => '' }
+    const changes = { 'user: request => users.get(request)': options }
+    const sockets = await runGuide<EventEmitter>(servers, 'onSockets', { names, changes, result: 'sockets' })
+    sockets.on('connection', (socket: Socket) =>
+      socket.on('message', async message => {
+        if (db.currentSession?.user === undefined) await db.currentSession?.identify(String(message))
+        else await db.primary.pool.query('INSERT INTO notes VALUES ($1)', [String(message)])
+        socket.send('done')
+      }),
+    )
+    return urlOf(server)
+  }
+
+  /** Opens Ann's socket, whose cookies her browser keeps, and logs it in. */
+  async function logIn(url: string) {
+    const browser = new Browser(url, { 'x-user': 'ann' })
+    const socket = new (loadWs().WebSocket)(url.replace('http', 'ws'), {})
+    socket.on('upgrade', ({ headers }) => headers['set-cookie']?.map((line: string) => browser.keep(line)))
+    await once(socket, 'open')
+    onTestFinished(() => socket.terminate())
+
+    async function send(message: string): Promise<void> {
+      socket.send(message)
+      await once(socket, 'message')
+    }
+    await send('ann')
+    return { browser, send }
+  }
+
+  /** Whether the browser misses somebody else's note, which only the primary has. */
+  async function readsFromReplica(browser: Browser): Promise<boolean> {
+    await servers.cluster.resume(REPLICA)
+    await servers.cluster.caughtUp()
+    return whilePaused(servers.cluster, async () => {
+      const id = newId()
+      await servers.cluster.query('primary', `INSERT INTO notes VALUES (${id})`)
+      return (await browser.get(`/${id}`)) === false
+    })
+  }
+
+  test("with socketWritesMs: 0, its browser reads from the replica, and sees the socket's later writes", async () => {
+    const { browser, send } = await logIn(await serve('socketWritesMs: 0'))
+
+    for (let round = 0; round < 2; round++) {
+      await expect.poll(() => readsFromReplica(browser)).toBe(true)
+      await whilePaused(servers.cluster, async () => {
+        const id = newId()
+        await send(String(id))
+        expect(await browser.get(`/${id}`)).toBe(true)
+      })
+    }
+  })
+
+  test("control: by default, only the user's other browsers read from the replica", async () => {
+    const url = await serve('')
+    const { browser } = await logIn(url)
+
+    await expect.poll(() => readsFromReplica(new Browser(url, { 'x-user': 'ann' }))).toBe(true)
+    expect(await readsFromReplica(browser)).toBe(false)
   })
 }
