@@ -68,6 +68,8 @@ async function createSchema(cluster) {
   for (const table of ['notes', 'stamped']) {
     await run(`create table ${table} (id int primary key, owner char(8), body text, updated_at datetime, key (owner, id))`)
     await run(`insert into ${table} values ${rows}`)
+    // With the statistics of the empty table, the first reads would scan it.
+    await run(`analyze table ${table}`)
   }
   await run('create view recent as select * from notes where updated_at is not null')
   await run('create trigger stamp before update on stamped for each row set new.updated_at = now()')
