@@ -43,10 +43,9 @@ describeFlavor('mariadb', 'a replica that was seeded from a dump after a failove
   afterAll(() => cluster?.close())
 
   test('status finds it caught up', async () => {
-    const { lines, findings } = await statusOf(cluster, [PRIMARY, REPLICA])
+    const lines = [{ node: PRIMARY }, { node: REPLICA, usable: true, behind: 0 }]
 
-    expect(lines[1]).toMatchObject({ node: REPLICA, usable: true, behind: 0 })
-    expect(findings).toEqual([])
+    await expect.poll(() => statusOf(cluster, [PRIMARY, REPLICA])).toMatchObject({ lines, findings: [] })
   })
 
   test.each(['read-your-writes', 'latest', 'commit-wait'] as const)('it serves an author with %s', async guarantee => {

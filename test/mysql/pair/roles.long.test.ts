@@ -77,7 +77,7 @@ describeEachFlavor('two servers that replicate from each other, and a third repl
       const earlier = ids
       await servers.switchOver(from, to)
       for (const db of [...running, await opened(), await openedWithNodes()]) expect(await writerOf(db)).toBe(to)
-      expect(await statusOf(servers.cluster)).toMatchObject({ primary: to, findings: [] })
+      await expect.poll(() => statusOf(servers.cluster)).toMatchObject({ primary: to, findings: [] })
 
       expect(servers.nodeAt(await scalar(author, READ, [earlier]))).toBe(from)
       expect(author.lastOutcome?.possiblyLost).toBe(false)
