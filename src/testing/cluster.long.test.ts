@@ -254,7 +254,7 @@ describe('promote', () => {
   test('makes a replica the primary, and the others follow its timeline', async () => {
     const before = await write()
     await cluster.caughtUp()
-    // The steps of the testing recipe, which keep the other replicas from getting ahead.
+    // The steps that promote() documents, which keep the other replicas from getting ahead.
     const others = ['replica-2', 'replica-3']
     for (const other of others) await cluster.pauseReceiver(other)
     await cluster.caughtUp('replica-1')
