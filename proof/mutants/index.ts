@@ -14,6 +14,7 @@ import { REQUEST_MUTANTS } from './requests.js'
 import { SESSION_CACHE_MUTANTS } from './session-cache.js'
 import { SET_UP_MUTANTS } from './set-ups.js'
 import { SWITCHOVER_MUTANTS } from './switchover.js'
+import { TOKEN_KIND_MUTANTS } from './token-kinds.js'
 import { TWO_POOLS_MUTANTS } from './two-pools.js'
 import { UNHEALTHY_REPLICA_MUTANTS } from './unhealthy-replicas.js'
 import { WITH_OPTIONS_MUTANTS } from './with-options.js'
@@ -35,6 +36,7 @@ export const MUTANTS: readonly SourceMutant[] = [
   ...SESSION_CACHE_MUTANTS,
   ...SET_UP_MUTANTS,
   ...SWITCHOVER_MUTANTS,
+  ...TOKEN_KIND_MUTANTS,
   ...TWO_POOLS_MUTANTS,
   ...WITH_OPTIONS_MUTANTS,
 ]

@@ -123,6 +123,20 @@ describe.each([
     expect(await job()).toMatchObject({ node: 'b', guarantee: 'eventual' })
   })
 
+  test("a job's token needs no primary once the replicas have the floor", async () => {
+    const shop = await shopOfTwoTeams()
+    const worker = await shop.startProcess('worker')
+    await flow(shop)
+    await shop.page()
+    shop.cluster.resumeReplay('b')
+    await shop.placeOrder('paid')
+
+    const { session, run } = shop.open('GET')
+    const job = worker.session(session.token())
+    await run(() => findOrder(job))
+    expect(job.lastOutcome).toMatchObject({ node: 'b', guarantee: 'read-your-writes' })
+  })
+
   test('a chain of tokens does not renew the floor', async () => {
     const shop = await shopOfTwoTeams()
     await flow(shop)
