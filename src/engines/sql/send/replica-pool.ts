@@ -2,7 +2,7 @@
  * Where `db.replica.pool` differs from `db.pool`, so that it answers as a plain pool on a replica did.
  *
  * A lag check asks about a replica itself. The primary would answer that there is no lag, and reads move there precisely when
- * the replicas lag. So such a statement ignores its session, and fails if no replica can answer.
+ * the replicas lag. So such a statement ignores its session, and stays with the read pool's addresses (`lag-check.ts`).
  */
 import { replica } from '../../../core/routing/replica.js'
 import { copyWith } from '../../../core/support/copy-with.js'

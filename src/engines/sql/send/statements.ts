@@ -29,6 +29,7 @@ import type { Input, NodeOf, SqlTypes, Values } from '../statement/sql-types.js'
 import { BeginDeferral } from './begin-deferral.js'
 import { DryRunRefusals } from './dry-run-refusals.js'
 import { FrequentWrites } from './frequent-writes.js'
+import { answerLagCheck } from './lag-check.js'
 import { countIfMoved } from './moved-reads.js'
 import { OpenWork } from './open-work.js'
 import type { Opening } from './opening.js'
@@ -260,7 +261,9 @@ export abstract class SqlStatements<T extends SqlTypes> {
 
     // A lag check of the replica pool leaves its session and its client's connection.
     const forLagCheck = classified.statement.showsReplication && lagCheckOptions(classified.statement, options)
-    if (forLagCheck && this.#hasReplica()) return this.run('eventual', input, values, forLagCheck)
+    if (forLagCheck && this.#hasReplica()) {
+      return this.#checkLag({ input, values, text, classified, options: forLagCheck, firstSentAt: undefined })
+    }
 
     const statement = { input, values, text, classified, options, on, firstSentAt: undefined }
     const needsPrimary = on !== undefined || scope === 'primary' || options.side === 'primary'
@@ -276,6 +279,21 @@ export abstract class SqlStatements<T extends SqlTypes> {
     const { context } = this.executor
     const onServed = options.logEntry?.noteOutcome
     return readSoonest({ session: scope as Querying, options, signal: options.signal, context, elsewhere, here, there, onServed })
+  }
+
+  #checkLag(statement: PendingStatement<T>): Promise<T['result']> {
+    const { input, values, options } = statement
+    const send = this.readerOf('eventual', statement)
+
+    return answerLagCheck(this.executor.context, {
+      signal: options.signal ?? options.waitSignal,
+      route: () => this.run('eventual', input, values, options),
+      sendOn: (lease, node) =>
+        send(lease, node, 'plain').then(
+          ({ result }) => result,
+          error => Promise.reject(this.failed(error instanceof PrimaryNeeded ? (error.refusal?.cause ?? error) : error)),
+        ),
+    }).catch(error => (error instanceof PrimaryNeeded ? this.moveToPrimary('eventual', statement, error) : Promise.reject(error)))
   }
 
   /** A replica that is down counts too. */
