@@ -88,6 +88,41 @@ export const TYPEORM_INSTANCES: Stack = {
   },
 }
 
+export const SEQUELIZE_REPLICATED_READER: Stack = {
+  name: 'a Sequelize reader with replication',
+  keepsRouting: true,
+  finishesAtShutdown: { postgres: 'transactions', mysql: 'transactions' },
+
+  async open(target, options) {
+    const write = sequelizeAddress(target.primary)
+    const writer = newSequelize(target, write)
+    const reader = newSequelize(target, { replication: { write, read: [sequelizeAddress(target.replica)] } })
+    const db = options && (await attachSequelize<Tidemark>(writer, { ...options, readers: [reader] }))
+    const end = () => writer.close().then(() => reader.close())
+
+    const readerOnPrimary = sequelizePool(reader, 'writer')
+    return { writer: sequelizePool(writer, 'writer'), reader: sequelizePool(reader, 'reader'), readerOnPrimary, db, end }
+  },
+}
+
+export const TYPEORM_REPLICATED_READER: Stack = {
+  name: 'a TypeORM reader with replication',
+  keepsRouting: true,
+  finishesAtShutdown: NOTHING,
+
+  async open(target, options) {
+    const master = { url: target.primary }
+    const writer = newDataSource(target, master)
+    const reader = newDataSource(target, { replication: { master, slaves: [{ url: target.replica }] } })
+    const db = options && (await attachTypeorm<Tidemark>(writer, { ...options, readers: [reader] }))
+    await Promise.all([writer.initialize(), reader.initialize()])
+    const end = () => writer.destroy().then(() => reader.destroy())
+
+    const readerOnPrimary = typeormPool(reader, 'writer')
+    return { writer: typeormPool(writer, 'writer'), reader: typeormPool(reader, 'reader'), readerOnPrimary, db, end }
+  },
+}
+
 function newKnex({ engine, size }: Target, url: string): Knex {
   return knex({
     client: engine === 'mysql' ? 'mysql2' : 'pg',

@@ -18,6 +18,8 @@ export interface Pool {
 export interface TwoPools {
   readonly writer: Pool
   readonly reader: Pool
+  /** A third pool, if the reader is an instance with `replication`. */
+  readonly readerOnPrimary?: Pool
   /** Absent for the plain pools. */
   readonly db: Tidemark | undefined
   /** The application's shutdown: ends the write pool, and then the read pool. */

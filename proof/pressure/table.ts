@@ -1,6 +1,14 @@
 /** The rows of the comparison, in batches. Most of a row's time is waiting, so the rows of a batch run together. */
 import { DRIVER_POOLS } from './drivers.js'
-import { KNEX_INSTANCES, SEQUELIZE_INSTANCES, sequelizeReplication, TYPEORM_INSTANCES, typeormReplication } from './orms.js'
+import {
+  KNEX_INSTANCES,
+  SEQUELIZE_INSTANCES,
+  SEQUELIZE_REPLICATED_READER,
+  sequelizeReplication,
+  TYPEORM_INSTANCES,
+  TYPEORM_REPLICATED_READER,
+  typeormReplication,
+} from './orms.js'
 import { CONDITIONS, type Condition, type Row, SETTINGS, type Setting } from './row.js'
 import type { Stack } from './stack.js'
 
@@ -30,6 +38,8 @@ export const FULL_TABLE: readonly Batch[] = [
   batchOf([TYPEORM_INSTANCES], [defaults, limited], [noLag, paused, silent]),
   batchOf([sequelizeReplication(true)], [defaults, limited], [noLag, paused, silent]),
   batchOf([typeormReplication(true)], [defaults, limited], [noLag, paused, silent]),
+  batchOf([SEQUELIZE_REPLICATED_READER], [defaults, limited], [noLag, paused, silent]),
+  batchOf([TYPEORM_REPLICATED_READER], [defaults, limited], [noLag, paused, silent]),
   // These act as `db.pool`, whose reads wait for a silent primary, and for which a limit on the primary limits a job.
   batchOf([sequelizeReplication(false), typeormReplication(false)], [defaults], [noLag, paused]),
 ]
@@ -47,6 +57,8 @@ export const SHORT_TABLE: readonly Batch[] = [
       { stack: KNEX_INSTANCES, size: 4, setting: defaults, condition: paused },
       { stack: SEQUELIZE_INSTANCES, size: 1, setting: defaults, condition: paused },
       { stack: TYPEORM_INSTANCES, size: 4, setting: defaults, condition: noLag },
+      { stack: SEQUELIZE_REPLICATED_READER, size: 1, setting: defaults, condition: paused },
+      { stack: TYPEORM_REPLICATED_READER, size: 4, setting: defaults, condition: paused },
       { stack: sequelizeReplication(false), size: 4, setting: defaults, condition: paused },
     ],
   },

@@ -36,7 +36,7 @@ export class Workload {
 
   /** The shop's tally has the result. */
   async run(): Promise<void> {
-    const { writer, reader } = this.#shop.pools
+    const { writer, reader, readerOnPrimary } = this.#shop.pools
 
     if (this.#shop.row.condition.isPrimarySilent) await this.#outage()
     else await this.#job()
@@ -44,6 +44,7 @@ export class Workload {
     await this.#contendedRow()
     await this.#besideTransactions('a read beside a transaction', writer, author => this.#readCart(author))
     await this.#besideTransactions('a write beside a read transaction', reader, () => this.#addCart())
+    if (readerOnPrimary !== undefined) await this.#threePools(readerOnPrimary)
     await this.#bearers()
     await this.#shutdown()
   }
@@ -112,6 +113,19 @@ export class Workload {
     }
     const visit = (author: Author) => author.visit(() => pool.transaction(query => transact(author, query)))
     await Promise.all(authors.map(author => tally.count('a transaction', visit(author))))
+  }
+
+  /** Transactions fill one pool or two, and wait for another. The third pool is the reader's own on the primary. */
+  async #threePools(third: Pool): Promise<void> {
+    const { writer, reader } = this.#shop.pools
+    const find = ({ cart }: Author) => `SELECT id FROM carts WHERE id = ${cart}`
+    const readInTransaction = (author: Author) => reader.transaction(query => query(find(author)))
+    const throughBoth = (author: Author) => third.transaction(() => readInTransaction(author))
+
+    await this.#besideTransactions("the reader's query on the primary", writer, author => third.query(find(author)))
+    await this.#besideTransactions("a write beside the reader's transaction", third, () => this.#addCart())
+    await this.#besideTransactions("a read transaction beside the reader's transaction", third, readInTransaction)
+    await this.#besideTransactions('transactions of all three pools', writer, throughBoth)
   }
 
   /** Some clients without cookies only read, while others read what they have written in an earlier request. */

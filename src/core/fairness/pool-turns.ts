@@ -10,11 +10,13 @@
  * A request that stops waiting leaves both queues at once, so a long queue costs only time.
  */
 
+import type { Lease } from '../execution/engine.js'
 import type { Clock, Timer } from '../support/clock.js'
 import { queueMicrotask } from '../support/timers.js'
+import { untilAborted } from '../support/until-aborted.js'
 import type { ConnectionWait } from './connection-wait.js'
 import { FairQueue, type HasRoom, type Leave } from './fair-queue.js'
-import type { PoolShares, Share } from './pool-shares.js'
+import type { PoolShares, SeparateShare, Share } from './pool-shares.js'
 
 /** Takes a request out of its queue, so that it is never answered. Does nothing after the answer. */
 export type Withdraw = () => void
@@ -67,7 +69,7 @@ export class PoolTurns<L> {
   take(free: { take(): L | undefined }, share: Share | undefined): L | undefined {
     const shares = this.#pool.shares?.()
     if (!shares?.appliesTo(share)) return free.take()
-    if (shares.isFull(share)) return undefined
+    if (shares.isFull(share) || mustPrepare(share)) return undefined
 
     // The place comes first, because the pool calls the application's listeners, which may ask for another connection.
     const leave = shares.enter(share)
@@ -99,7 +101,7 @@ export class PoolTurns<L> {
     return this.#acquire(wait, waitForShare).then(
       lease => {
         if (leaveShare !== undefined) this.#shareSlots.set(lease, leaveShare)
-        return lease
+        return mustPrepare(share) ? prepared(lease, share as SeparateShare, signal) : lease
       },
       error => {
         leaveShare?.()
@@ -158,5 +160,20 @@ export class PoolTurns<L> {
       if (firstWait === undefined) takeTurn()
       else waitInLine(firstWait(takeTurn))
     })
+  }
+}
+
+function mustPrepare(share: Share): boolean {
+  return typeof share === 'object' && share.mustPrepare
+}
+
+/** Only the pools of SQL engines have such shares, and they lend a {@link Lease}. */
+async function prepared<L>(lease: L, share: SeparateShare, signal: AbortSignal | undefined): Promise<L> {
+  try {
+    await untilAborted(share.prepare(lease as Lease), signal)
+    return lease
+  } catch (error) {
+    ;(lease as Lease).release(true)
+    throw error
   }
 }

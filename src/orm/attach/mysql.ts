@@ -7,6 +7,7 @@ import { PoolError } from '../../engines/mysql/driver/driver-errors.js'
 import type { RoutedConnection } from '../../engines/mysql/pool/routed-connection.js'
 import { IS_EMPTY } from '../../engines/sql/connections/empty-set-up.js'
 import { mergedConfig } from './merged-config.js'
+import { READ_ONLY_MODE } from './mysql-read-only.js'
 import { settingsIn, settingsOn } from './mysql-settings.js'
 import type { AttachedDatabase, AttachOptions } from './options.js'
 import type { DriverOptions, OrmEngine, OrmSettings, PoolLimits } from './orm-engine.js'
@@ -38,6 +39,7 @@ export function ormEngine(driver: Driver): OrmEngine {
     destinationOf({ socketPath, host, port, database, user }: PoolOptions) {
       return { address: socketPath || `${host || 'localhost'}:${port || 3306}`, database, user }
     },
+    readOnly: READ_ONLY_MODE,
     settingsIn,
     settingsOn,
     create(settings, options) {

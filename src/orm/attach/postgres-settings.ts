@@ -21,18 +21,23 @@ interface Row {
   readonly is_default_path: boolean
 }
 
-/** What the driver's options set at the login. */
-export function settingsIn({ options, types }: DriverOptions): Record<string, string | undefined> {
+/** The value that the driver's options give a setting at the login. `name` is a pattern. */
+export function loginSetting({ options }: DriverOptions, name: string): string | undefined {
   const text = String(options || process.env.PGOPTIONS || '')
-  const settingOf = (name: string) =>
-    [...text.matchAll(new RegExp(String.raw`(?:-c\s*|--)${name}=((?:\\.|\S)*)`, 'gi'))].at(-1)?.[1]?.replace(/\\(.)/g, '$1')
+  const assignment = new RegExp(String.raw`(?:-c\s*|--)${name}=((?:\\.|\S)*)`, 'gi')
+  return [...text.matchAll(assignment)].at(-1)?.[1]?.replace(/\\(.)/g, '$1')
+}
+
+/** What the driver's options set at the login. */
+export function settingsIn(options: DriverOptions): Record<string, string | undefined> {
+  const settingOf = (name: string) => loginSetting(options, name)
 
   const path = settingOf('search[_-]path')
   return {
     'time zone': settingOf('timezone')?.toUpperCase(),
     'search path': path && parseSearchPath(path).join(', '),
     role: settingOf('role'),
-    'option types': types ? 'its own parsers' : undefined,
+    'option types': options.types ? 'its own parsers' : undefined,
   }
 }
 

@@ -124,13 +124,13 @@ function withoutHook({ onConnect: _, ...others }: DriverOptions): DriverOptions 
   return others
 }
 
-async function setUpWith({ setUp, primary }: OrmSettings, connection: Connection): Promise<void> {
+export async function setUpWith({ setUp, primary }: OrmSettings, connection: Connection): Promise<void> {
   await setUp?.(connection)
   await (primary.onConnect as Hook | undefined)?.(connection)
 }
 
 /** Runs at each checkout, so it builds only one list. */
-function hooksOf(members: readonly Member[]): unknown[] {
+export function hooksOf(members: readonly Member[]): unknown[] {
   const hooks: unknown[] = []
   for (const { settings } of members) {
     const { setUp, setUpHooks, primary } = settings

@@ -1,6 +1,5 @@
 import type { PoolKind } from '../../engines/sql/dialect.js'
-import { KINDS } from '../../engines/sql/two-pools.js'
-import type { AttachedDatabase } from '../attach/options.js'
+import type { Attachment } from '../attach/attachment.js'
 import type { Routing } from './internals.js'
 
 interface MainPool {
@@ -10,9 +9,10 @@ interface MainPool {
 }
 
 /** What takes the place of a data source's only pool, or of its `master`. */
-export function mainPoolOf(db: AttachedDatabase, routing: Routing): MainPool {
+export function mainPoolOf(attachment: Attachment, routing: Routing): MainPool {
+  const { db } = attachment
   if (routing === 'merged') return { kind: {}, events: db.pool }
 
   const side = routing === 'reader' ? 'replica' : 'primary'
-  return { kind: KINDS[side], events: db[side].pool }
+  return { kind: attachment.kindOf(side), events: db[side].pool }
 }

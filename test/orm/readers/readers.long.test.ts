@@ -335,7 +335,7 @@ describeRule('readers', { replicas: 2, except, schema }, servers => {
   describe.each(['Sequelize', 'TypeORM'] as const)('with replication in %s', name => {
     const create = opener(ORMS[name])
 
-    test('a reader keeps its two pools, and its hooks set up only its own replicas', async () => {
+    test('a reader keeps its two pools, and its hooks set up its own replicas, after one try on the primary', async () => {
       const hooks = [recorder(), recorder()]
       const writer = await create('primary')
       const reader = await create('primary', { replicas: [loginAt(REPLICA)], ...hooks[0] })
@@ -348,7 +348,7 @@ describeRule('readers', { replicas: 2, except, schema }, servers => {
         expect(await inSession(db, () => saving.save(id).then(() => reader.has(id)))).toBe(true)
         await expect.poll(() => inSession(db, () => reader.has(id))).toBe(false)
       }
-      expect(hooks.map(({ nodes }) => [...nodes])).toEqual([[REPLICA], [SECOND]])
+      expect(hooks.map(({ nodes }) => [...nodes].sort())).toEqual([['primary', REPLICA], [SECOND]])
     })
 
     test('a reader is refused with another primary, or with another database on a replica', async () => {

@@ -19,7 +19,8 @@ const REPLICA_POOL_OPTED_IN: StatementOptions = Object.freeze({ side: 'replica',
 /** The options of a statement that `pool.query()` sends. */
 export function optionsOfPool({ side, share }: Pick<StatementOptions, 'side' | 'share'>, scope: Scope): StatementOptions {
   const options = withSide(side, scope, optionsFor(scope))
-  return side === undefined && share !== undefined ? copyWith(options, { share }) : options
+  const isImplied = share === undefined || (side !== undefined && typeof share === 'string')
+  return isImplied ? options : copyWith(options, { share })
 }
 
 /**
@@ -27,6 +28,11 @@ export function optionsOfPool({ side, share }: Pick<StatementOptions, 'side' | '
  * because a pool without a share may stand for both.
  */
 export function shareOfStatement(classified: SqlClassified, { side, share }: StatementOptions): Share | undefined {
+  if (typeof share === 'object') {
+    const isPlainRead = side === 'replica' && runsAnywhere(classified) && classified.onlyReads
+    return isPlainRead ? undefined : share
+  }
+
   if (side === 'primary' || share === 'write') return 'write'
   if (runsAnywhere(classified)) return undefined
   return side === 'replica' || share === 'read' ? 'read' : 'write'

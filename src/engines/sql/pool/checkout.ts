@@ -327,7 +327,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     const classifyAndRun = () => {
       this.queue.throwIfAborted()
       const classified = this.statements.classify(text, options, this.heldConnection?.transaction.kept)
-      this.#refuseWrite(classified, text, options)
+      this.#refuseWrite(classified, text)
       return this.state.run({ input, values, classified, scope, options, isRetry })
     }
 
@@ -353,7 +353,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
       const options = withSide(this.#options.side, scope, this.#optionsFor(scope, text, own))
       const ready = this.#whenReady(scope, text, options)
       if (ready !== undefined) await ready
-      this.#refuseWrite(this.statements.classify(text), text, options)
+      this.#refuseWrite(this.statements.classify(text), text)
       return await runStream(this, { scope, text, options }, work)
     } catch (error) {
       return await this.#fail(text ?? '', NO_OPTIONS, error)
@@ -409,8 +409,8 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   }
 
   /** A MySQL replica lets a client fill its own temporary tables, and the text does not tell those from other tables. */
-  #refuseWrite(classified: T['classified'], text: string | undefined, options: StatementOptions): void {
-    const refusal = this.#hasTemporaryTable ? undefined : refusalOf(classified, text, options)
+  #refuseWrite(classified: T['classified'], text: string | undefined): void {
+    const refusal = this.#hasTemporaryTable ? undefined : refusalOf(classified, text, this.#options)
     if (refusal !== undefined) throw refusal
 
     this.#hasTemporaryTable ||= classified.statement.hasTemporaryDdl === true

@@ -23,7 +23,7 @@ export function checkOutToRead<T>(pool: object, checkOut: () => T): T {
 
 /** `own` is the share that the pool was created with. A checkout must call this before its first `await`. */
 export function shareOf(pool: object, own: Share = 'write'): Share {
-  return pool === readingFrom ? 'read' : own
+  return pool === readingFrom && own === 'write' ? 'read' : own
 }
 
 /**

@@ -16,16 +16,28 @@ export interface Login {
   readonly isGivenAsPool?: boolean
 }
 
+/** The remedy in each refusal of a second database user. */
+export const READ_ONLY_USER =
+  'To keep a read-only user, open a second database object for it: see docs/reference/two-pools.md#a-read-only-database-user'
+
 const IS_WRITE =
   'db.replica.pool refuses this statement, because it writes or locks, as a replica would. Send it through db.primary.pool'
 
-/** The error for a statement that the replica pool has sent, if its text shows a write. */
-export function refusalOf({ statement }: SqlClassified, text: string | undefined, options: StatementOptions): Error | undefined {
-  if (options.side !== 'replica') return undefined
+const IS_WRITE_OF_READER =
+  "this statement writes or locks, but its instance's connections to the primary are read-only. Send it through the writer"
+
+/** The error for a statement that the replica pool or a read-only reader has sent, if its text shows a write. */
+export function refusalOf(
+  { statement }: SqlClassified,
+  text: string | undefined,
+  { side, share }: Pick<StatementOptions, 'side' | 'share'>,
+): Error | undefined {
+  if (side !== 'replica' && !(typeof share === 'object' && share.refusesWrites)) return undefined
 
   const { kind, writesByText, isSkimmed } = statement
   const looksLikeWrite = isSkimmed ? kind === 'write' : kind === 'unknown' && beginsLikeWrite(text ?? '')
-  return writesByText || looksLikeWrite ? new ConfigurationError(IS_WRITE) : undefined
+  if (!writesByText && !looksLikeWrite) return undefined
+  return new ConfigurationError(side === 'replica' ? IS_WRITE : IS_WRITE_OF_READER)
 }
 
 /** Throws {@link ConfigurationError} unless a read has the same privileges on each of the servers. */
@@ -42,6 +54,6 @@ export function checkLogins(servers: readonly Login[]): void {
   if (first === undefined || other === undefined) return
 
   throw new ConfigurationError(
-    `db.replica.pool needs one user for all servers, because a read that moves to the primary gets that user's privileges. But ${first.id} has "${first.user}", and ${other.id} has "${other.user}". Give all servers the same user, and keep a plain pool for code that needs fewer privileges`,
+    `db.replica.pool needs one user for all servers, because a read that moves to the primary gets that user's privileges. But ${first.id} has "${first.user}", and ${other.id} has "${other.user}". Give all servers the same user. ${READ_ONLY_USER}`,
   )
 }

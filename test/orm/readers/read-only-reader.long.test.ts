@@ -1,0 +1,117 @@
+/** A reader with `replication` whose own connections to the primary are read-only. The replica is paused. */
+import { QueryTypes, type Sequelize } from 'sequelize'
+import type { DataSource } from 'typeorm'
+import { beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { describeRule, newId, REPLICA } from '../../rules/table/index.js'
+import { NEVER_STUCK, SECRET } from '../../support/database.js'
+import { PATIENCE_MS } from '../../support/patience.js'
+import { inSession } from '../servers.js'
+import { type Connection, type Instance, type InstanceConfig, ORMS } from './instances.js'
+
+const SET_READ_ONLY = { postgres: 'SET default_transaction_read_only = on', mysql: 'SET SESSION TRANSACTION READ ONLY' }
+const PURGE = {
+  postgres: 'CREATE FUNCTION purge_notes() RETURNS int LANGUAGE sql AS $$ DELETE FROM notes; SELECT 1 $$',
+  mysql: 'CREATE FUNCTION purge_notes() RETURNS int DETERMINISTIC BEGIN DELETE FROM notes; RETURN 1; END',
+}
+const READ_ONLY = /read.only/i
+
+const sending = (sql: string) => (connection: Connection) => new Promise<void>(done => connection.query(sql, () => done()))
+
+describeRule('a read-only reader with replication', { schema: engine => [PURGE[engine]] }, servers => {
+  const { engine, kind } = servers
+  const byHook = { onConnection: sending(SET_READ_ONLY[engine]) }
+  const byOption = { ofDriver: { options: '-c default_transaction_read_only=on' } }
+  // PgBouncer refuses the option, and mysql2 has none.
+  const ways = Object.entries(kind === 'PostgreSQL' ? { 'a hook': byHook, 'an option': byOption } : { 'a hook': byHook })
+
+  beforeAll(() => servers.cluster.pause(REPLICA))
+
+  function loginAt(node: string): InstanceConfig['login'] {
+    const { hostname, port, username, password, pathname } = new URL(servers.url(node))
+    return { host: hostname, port: +port, user: username, password: decodeURIComponent(password), database: pathname.slice(1) }
+  }
+
+  describe.each(['Sequelize', 'TypeORM'] as const)('in %s', name => {
+    /** The writer has one connection, so it soon gets one that the reader has used. */
+    async function attached(ofReader: Partial<InstanceConfig>, more: object = {}) {
+      const login = loginAt('primary')
+      const writer = await ORMS[name]({ engine, login, max: 1 })
+      const reader = await ORMS[name]({ engine, login, replicas: [loginAt(REPLICA)], ...ofReader })
+      onTestFinished(async () => void (await Promise.all([writer.close(), reader.close()])))
+
+      const options = { ...NEVER_STUCK, secret: SECRET, pollTimeoutMs: PATIENCE_MS, logger: { warn() {} }, ...more }
+      const db = await writer.attach({ ...options, readers: [reader.orm] })
+      return { db, writer, reader }
+    }
+
+    async function deleteInTransaction(reader: Instance) {
+      const transaction = await reader.begin()
+      await transaction.query('DELETE FROM notes').finally(transaction.commit)
+    }
+
+    function queryReadPool({ orm }: Instance, sql: string): Promise<unknown> {
+      if (name === 'Sequelize') return (orm as Sequelize).query(sql, { type: QueryTypes.SELECT })
+      const runner = (orm as DataSource).createQueryRunner('slave')
+      return runner.query(sql).finally(() => runner.release())
+    }
+
+    // TypeORM connects before attach(), so its own pool would leave the hook's setting in the pooler's sessions.
+    const leaksItself = name === 'TypeORM' && kind === 'PgBouncer'
+
+    test.each(leaksItself ? [] : ways)('with %s, its writes fail, while its reads and the writer work', async (_, config) => {
+      const { db, writer, reader } = await attached(config, { failoverWaitMs: PATIENCE_MS })
+      const writes = [() => reader.query('DELETE FROM notes'), () => reader.save(newId()), () => deleteInTransaction(reader)]
+      // Behind a pooler, only a statement's text is checked.
+      if (kind !== 'PgBouncer') {
+        writes.push(
+          () => reader.query('/* not of the type SELECT */ SELECT purge_notes()'),
+          () => queryReadPool(reader, 'SELECT purge_notes()'),
+          () => queryReadPool(reader, '/* tidemark: replica */ SELECT purge_notes()'),
+        )
+      }
+
+      for (const write of writes) {
+        const id = newId()
+        await inSession(db, async () => {
+          await writer.save(id)
+          await expect(write()).rejects.toThrow(READ_ONLY)
+          expect(await reader.has(id)).toBe(true)
+        })
+      }
+    })
+
+    test('with any other hook, it writes, and the hook is tried once on the primary', async () => {
+      const ports: unknown[] = []
+      const { db, reader } = await attached({ onConnection: async ({ config, port }) => ports.push(config?.port ?? port) })
+      const countOnPrimary = () => ports.filter(port => port === loginAt('primary').port).length
+
+      await inSession(db, () => reader.save(newId()))
+      const afterFirst = countOnPrimary()
+      for (let n = 0; n < 3; n++) await inSession(db, () => reader.save(newId()))
+      expect([afterFirst > 0, countOnPrimary()]).toEqual([true, afterFirst])
+    })
+
+    test('a hook that makes only the replicas read-only does not stop its writes', async () => {
+      const onConnection = async (connection: Connection) => {
+        if ((connection.config?.port ?? connection.port) === loginAt(REPLICA).port) await byHook.onConnection(connection)
+      }
+      const { db, reader } = await attached({ onConnection })
+
+      const id = newId()
+      expect(await inSession(db, () => reader.save(id).then(() => reader.has(id)))).toBe(true)
+    })
+
+    test('a hook that is added after attach() counts too', async () => {
+      const { db, reader } = await attached({})
+      await inSession(db, () => reader.save(newId()))
+
+      const { onConnection } = byHook
+      const driver = Reflect.get(reader.orm, 'driver')
+      if (name === 'Sequelize') (reader.orm as Sequelize).afterConnect(connection => onConnection(connection as Connection))
+      else if (engine === 'postgres') driver.master.on('connect', onConnection)
+      else driver.poolCluster.of('MASTER').on('connection', onConnection)
+
+      await expect(inSession(db, () => reader.query('DELETE FROM notes'))).rejects.toThrow(READ_ONLY)
+    })
+  })
+})
