@@ -1,6 +1,6 @@
 /**
- * Checks two database objects whose middlewares handle one request. Two ORMs on one database must accept each other's tokens, or a
- * write through one is missed by the next read through the other. Databases on different clusters must not.
+ * Checks and links two database objects whose middlewares handle one request. Two ORMs, or two database users, on one database must
+ * accept each other's tokens, or a write through one is missed by the next read through the other. Databases on different clusters must not.
  */
 import { isTokenless } from '../../core/token/history.js'
 import type { Exchange, HttpDatabase } from '../exchange.js'
@@ -25,6 +25,28 @@ export function problemOfTwo(a: Mounted, b: Mounted): string | undefined {
   if (relation === 'other-cluster') return carriers.some(isCommon) && acceptsTokens(a, b) ? SHARED_TOKENS : undefined
   if (relation !== 'same-database' || [a, b].every(needsNoToken)) return undefined
   return carriers.every(isCommon) && acceptsTokens(a, b) && acceptsTokens(b, a) ? undefined : SEPARATE_TOKENS
+}
+
+/**
+ * Lets the reads of `to` see what `from` writes in the same request, as the next request would by the token. Only positions are
+ * passed on, because `merge()` would also pass the servers of the other database object.
+ */
+export function passWrites(from: Mounted, to: Mounted): void {
+  const { session } = from.exchange
+  const pass = () => {
+    if (getsTokens(to, from)) to.exchange.session.clientTokens.includeWritesOf(session.causal)
+  }
+
+  session.onWrite(pass)
+  // A middleware between the two mounts may have written.
+  if (session.lastWrite !== undefined || session.causal.isInDoubt) pass()
+}
+
+/** Whether the client's next request would bring the writer's token to the reader. */
+function getsTokens(reader: Mounted, writer: Mounted): boolean {
+  const hasCommonCarrier = writer.exchange.carriers.some(carrier => reader.exchange.carriers.includes(carrier))
+  if (!hasCommonCarrier || !acceptsTokens(reader, writer)) return false
+  return (writer.db.relationTo?.(reader.db) ?? 'other-cluster') !== 'other-cluster'
 }
 
 function acceptsTokens(reader: Mounted, writer: Mounted): boolean {

@@ -7,6 +7,7 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import { ConfigurationError } from '../../core/support/errors.js'
+import { READ_ONLY_USER } from '../../engines/sql/send/refusals.js'
 import type { Member } from './member.js'
 import { onNode } from './on-node.js'
 import type { AttachedNode, OrmEngine, OrmSettings } from './orm-engine.js'
@@ -81,8 +82,9 @@ export async function compareConnections({ engine, nodes, waitMs = 0, ownerOf }:
 }
 
 function refusal(reader: Member, setting: string, own: string | undefined, other: string | undefined): ConfigurationError {
+  const recipe = setting === 'user' ? `. ${READ_ONLY_USER}` : ''
   return new ConfigurationError(
-    `attach(): ${difference(reader, setting, own, other)}. A read that moves to the primary could not keep it. Give both the same ${setting}, or leave this instance out of readers`,
+    `attach(): ${difference(reader, setting, own, other)}. A read that moves to the primary could not keep it. Give both the same ${setting}, or leave this instance out of readers${recipe}`,
   )
 }
 
