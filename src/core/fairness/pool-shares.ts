@@ -19,13 +19,17 @@
  * for its statements, and its own transactions may wait for the read pool. One more spare would not do, because those transactions would
  * take it. So it adds its own size to the primary's pool, and the first two shares together stay within the connections that they had.
  */
-import type { Lease } from '../execution/engine.js'
 import type { Node } from '../node/node.js'
 import type { Clock } from '../support/clock.js'
 import { type Caller, FairQueue, type Leave } from './fair-queue.js'
 
 /** The ORM's pool from which a client would have come. */
 export type Share = 'write' | 'read' | SeparateShare
+
+/** An engine's lease of a connection. */
+export interface Releasable {
+  release(discard?: boolean): void
+}
 
 /** A pool of an ORM's second instance, which had its own connections to the primary, with its own settings. */
 export interface SeparateShare {
@@ -36,7 +40,7 @@ export interface SeparateShare {
   /** Whether a connection needs {@link prepare} before this pool may use it. */
   readonly mustPrepare: boolean
   /** Its effects end with the lease. After a rejection, the connection must be closed. */
-  prepare(lease: Lease): Promise<void>
+  prepare(lease: Releasable): Promise<void>
 }
 
 export class PoolShares {

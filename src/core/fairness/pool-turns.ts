@@ -10,13 +10,12 @@
  * A request that stops waiting leaves both queues at once, so a long queue costs only time.
  */
 
-import type { Lease } from '../execution/engine.js'
 import type { Clock, Timer } from '../support/clock.js'
 import { queueMicrotask } from '../support/timers.js'
 import { untilAborted } from '../support/until-aborted.js'
 import type { ConnectionWait } from './connection-wait.js'
 import { FairQueue, type HasRoom, type Leave } from './fair-queue.js'
-import type { PoolShares, SeparateShare, Share } from './pool-shares.js'
+import type { PoolShares, Releasable, SeparateShare, Share } from './pool-shares.js'
 
 /** Takes a request out of its queue, so that it is never answered. Does nothing after the answer. */
 export type Withdraw = () => void
@@ -101,7 +100,7 @@ export class PoolTurns<L> {
     return this.#acquire(wait, waitForShare).then(
       lease => {
         if (leaveShare !== undefined) this.#shareSlots.set(lease, leaveShare)
-        return mustPrepare(share) ? prepared(lease, share as SeparateShare, signal) : lease
+        return mustPrepare(share) ? prepared(lease as L & Releasable, share as SeparateShare, signal) : lease
       },
       error => {
         leaveShare?.()
@@ -167,13 +166,12 @@ function mustPrepare(share: Share): boolean {
   return typeof share === 'object' && share.mustPrepare
 }
 
-/** Only the pools of SQL engines have such shares, and they lend a {@link Lease}. */
-async function prepared<L>(lease: L, share: SeparateShare, signal: AbortSignal | undefined): Promise<L> {
+async function prepared<L extends Releasable>(lease: L, share: SeparateShare, signal: AbortSignal | undefined): Promise<L> {
   try {
-    await untilAborted(share.prepare(lease as Lease), signal)
+    await untilAborted(share.prepare(lease), signal)
     return lease
   } catch (error) {
-    ;(lease as Lease).release(true)
+    lease.release(true)
     throw error
   }
 }

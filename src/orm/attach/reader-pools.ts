@@ -62,7 +62,7 @@ export class ReaderPools {
       get mustPrepare() {
         return pools.#isReadOnly !== false
       },
-      prepare: lease => this.#prepare(lease),
+      prepare: (lease: Lease) => this.#prepare(lease),
     }
   }
 
