@@ -37,7 +37,7 @@ Usage: npm run bench -- <benchmark> [options]
 
 Benchmarks:
   unleash       What each mode saves the primary under a real application, which it installs from npm (on Linux)
-  unleash-cost  That application's CPU, latency and memory with two pools, sessions and commit wait (on Linux)
+  unleash-cost  That application's CPU, latency and memory with Tidemark, and with a hand-written token (on Linux)
   relief        How much of the primary's CPU each way to use a replica saves, and the writes that it misses (on Linux)
   primary       The CPU added to the primary: with views, policies and triggers, in a dry run, and at 3 s lag (on Linux)
   outage        Write times, failed and stale pages while a replica is unhealthy, and in a switchover (on Linux)

@@ -6,16 +6,18 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { Express, RequestHandler } from 'express'
 import knex, { type Knex } from 'knex'
 import type { Tidemark } from 'tidemark/postgres'
-import { PLAIN } from '../modes.js'
+import { OWN_TOKEN, PLAIN, type ReadCounts } from '../modes.js'
 import type { Variant } from '../setup.js'
 import { ATTACH_OPTIONS, isRead, MIDDLEWARE_OPTIONS, poolSizeOf, readCountsOf, startUnleash } from '../start-unleash.js'
+import { OwnToken } from './own-token.js'
 import type { AppConfig, Command } from './protocol.js'
 
 interface Path {
   readonly writer: Knex
-  /** The same as `writer`, except with two pools. */
+  /** The same as `writer`, except with two pools or the hand-written token. */
   readonly reader: Knex
   readonly db?: Tidemark
+  readonly token?: OwnToken
   readonly middleware?: RequestHandler
 }
 
@@ -40,8 +42,15 @@ async function openPath({ mode, build }: Variant): Promise<Path> {
   const pool = { min: 0, max: poolSizeOf(mode), idleTimeoutMillis: IDLE_TIMEOUT_MS }
   const open = (connection: string) => knex({ client: 'pg', connection, pool, searchPath: 'public', asyncStackTraces: true })
   const writer = open(config.primary)
-  const reader = mode === 'two pools' ? open(config.replica) : writer
+  const reader = mode === 'two pools' || mode === OWN_TOKEN ? open(config.replica) : writer
   if (mode === PLAIN) return { writer, reader }
+
+  const secret = randomBytes(32).toString('hex')
+  if (mode === OWN_TOKEN) {
+    const token = new OwnToken({ writer, reader, replicaUrl: config.replica, secret })
+    token.startPolling()
+    return { writer, reader, token, middleware: token.middleware }
+  }
 
   const { resolve } = createRequire(build.app)
   const { attach }: typeof import('tidemark/knex') = await import(resolve('tidemark/knex'))
@@ -49,7 +58,7 @@ async function openPath({ mode, build }: Variant): Promise<Path> {
   const db = await attach<Tidemark>(writer, {
     ...ATTACH_OPTIONS,
     ...(reader === writer ? { replicas: [config.replica] } : { readers: [reader] }),
-    ...(mode === 'commit wait' ? { guarantee: 'commit-wait' } : { secret: randomBytes(32).toString('hex') }),
+    ...(mode === 'commit wait' ? { guarantee: 'commit-wait' } : { secret }),
     // Databases with the same name would share their counts.
     name: `unleash-${randomBytes(4).toString('hex')}`,
     idleAfterMs: IDLE_AFTER_MS,
@@ -81,6 +90,8 @@ async function onlyPoll(path: Path): Promise<void> {
   unleash.stopJobs()
   for (const sampler of loopSamplers) sampler.disable()
   awake = [path]
+  for (const { token } of paths) token?.stopPolling()
+  path.token?.startPolling()
   await path.db?.wake()
 
   const deadline = performance.now() + REST_TIMEOUT_MS
@@ -89,6 +100,11 @@ async function onlyPoll(path: Path): Promise<void> {
     if (performance.now() > deadline) throw new Error('a variant goes on polling although it gets no requests')
     await sleep(100)
   }
+}
+
+function readsOf({ db, token }: Path): ReadCounts {
+  if (db !== undefined) return readCountsOf(db)
+  return token?.reads ?? { total: 0, onReplica: 0 }
 }
 
 process.on('disconnect', () => process.exit())
@@ -110,6 +126,6 @@ process.on('message', async (command: Command) => {
   if (command.name === 'use') current = paths[command.variant]!
   if (command.name === 'flush') await unleash.flush()
   if (command.name === 'only poll') await onlyPoll(paths[command.variant]!)
-  process.send!(current.db === undefined ? { total: 0, onReplica: 0 } : readCountsOf(current.db))
+  process.send!(readsOf(current))
 })
 process.send!(unleash.port)

@@ -5,7 +5,7 @@
  * share one warm process, and take short turns in it.
  */
 import { UNLEASH_VERSION } from '../install.js'
-import { type Mode, PLAIN } from '../modes.js'
+import { type Mode, OWN_TOKEN, PLAIN } from '../modes.js'
 import { prepare } from '../prepare.js'
 import { withServers } from '../servers.js'
 import { installBuilds, machineOf, type Options, type Report, type Variant, variantsOf } from '../setup.js'
@@ -39,7 +39,12 @@ export async function run(options: Options): Promise<Report> {
   const sizes = sizesOf(options)
   const { build, other } = installBuilds(options)
   const plain = { mode: PLAIN, build } as const
-  const entrants: Entrant[] = [plain, ...variantsOf(MODES, build, other), { ...plain, isControl: true }]
+  const entrants: Entrant[] = [
+    plain,
+    { mode: OWN_TOKEN, build },
+    ...variantsOf(MODES, build, other),
+    { ...plain, isControl: true },
+  ]
 
   progress('creating accounts and flags')
   return withServers(async servers => {
