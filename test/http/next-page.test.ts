@@ -250,6 +250,26 @@ describe.each(['read-your-writes', 'monotonic-reads'])('a person who visits two 
   })
 })
 
+test("a service that knows a redirect's token sees what the client has since written as another user", async () => {
+  const shop = await shopOfTwoTeams()
+  const [service, otherGateway] = [await shop.startProcess('service'), await shop.startProcess('other gateway')]
+  const throughService = async (gateway = shop.db) => {
+    const { session, run } = shop.open('GET', {}, gateway)
+    const [row] = await run(() => findOrder(service.session(session.token())))
+    return row.value
+  }
+  await shop.placeOrder('paid')
+  await shop.submit(findOrder)
+  expect(await throughService()).toBe('paid')
+
+  shop.cluster.resumeReplay('b')
+  await shop.placeOrder('sent')
+  shop.visitor.user = 'new'
+  await shop.submit(changeOrder)
+  shop.visitor.user = 'old'
+  expect(await throughService(otherGateway)).toBe('changed')
+})
+
 test("a client of one user keeps another device's write in its token, for routes that name no user", async () => {
   const shop = await newShop({ store: memoryTokenStore() }, { user: 'ann' })
   await shop.page()

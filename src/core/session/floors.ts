@@ -27,6 +27,8 @@ export class Floors {
   #ofStore: History | undefined
   #timed: TimedFloor | undefined
   #redirect: Redirect | undefined
+  /** The latest time of {@link timed} that is not that of {@link redirect}. 0: there is none. */
+  #besideRedirect = 0
   #hasOtherUsers = false
 
   constructor(context: FloorContext) {
@@ -52,6 +54,15 @@ export class Floors {
     return this.#redirect
   }
 
+  /**
+   * A redirect that stands for all of {@link timed}. Its issue time stands still, or a chain of tokens would renew the floor for
+   * good. But a later reason must change it: a receiver that has seen the same token before keeps the floor that it found then.
+   */
+  get asRedirect(): Redirect | undefined {
+    const before = this.#besideRedirect
+    return before === 0 ? this.#redirect : joinRedirects(this.#redirect, { issuedAt: Math.ceil(before), before })
+  }
+
   /** Whether {@link timed} is for rows that this user has not written, which are not worth waiting for a silent primary. */
   get leavesSilentPrimary(): boolean {
     return this.#redirect !== undefined || this.#hasOtherUsers || this.#timed?.objects !== undefined
@@ -63,6 +74,7 @@ export class Floors {
     fork.#ofStore = this.#ofStore
     fork.#timed = this.#timed
     fork.#redirect = this.#redirect
+    fork.#besideRedirect = this.#besideRedirect
     fork.#hasOtherUsers = this.#hasOtherUsers
     return fork
   }
@@ -72,6 +84,7 @@ export class Floors {
     this.addOfStore(other.#ofStore)
     this.#timed = laterOf(this.#timed, other.#timed)
     this.addRedirect(other.#redirect)
+    this.#besideRedirect = Math.max(this.#besideRedirect, other.#besideRedirect)
     this.#hasOtherUsers ||= other.#hasOtherUsers
   }
 
@@ -99,15 +112,24 @@ export class Floors {
 
   /** Reads need a position that the primary reported after `time`, in milliseconds since 1970. */
   addAfter(time: number): void {
+    this.#addBesideRedirect(this.#floorAfter(time))
+  }
+
+  #floorAfter(time: number): TimedFloor {
     const { clock, positionAfter } = this.#context
-    this.#timed = laterOf(this.#timed, new TimedFloor(Math.min(time, clock.wallNow()), positionAfter))
+    return new TimedFloor(Math.min(time, clock.wallNow()), positionAfter)
+  }
+
+  #addBesideRedirect(floor: TimedFloor): void {
+    this.#timed = laterOf(this.#timed, floor)
+    this.#besideRedirect = Math.max(this.#besideRedirect, floor.before)
   }
 
   addRedirect(redirect: Redirect | undefined): void {
     if (redirect === undefined) return
 
     this.#redirect = joinRedirects(this.#redirect, redirect)
-    this.addAfter(redirect.before)
+    this.#timed = laterOf(this.#timed, this.#floorAfter(redirect.before))
   }
 
   /** The client has written as other users before `time`, in milliseconds since 1970. */
@@ -121,11 +143,12 @@ export class Floors {
   /** Reads need the writes that have been shared for these objects until now. */
   addObjects(objects: ObjectFloor): void {
     const { clock, positionAfter } = this.#context
-    this.#timed = laterOf(this.#timed, new TimedFloor(clock.wallNow(), positionAfter, { objects }))
+    this.#addBesideRedirect(new TimedFloor(clock.wallNow(), positionAfter, { objects }))
   }
 
   /** Tokens need not pass the redirect on any more. This session's reads keep its floor. */
   endRedirect(): void {
+    this.#besideRedirect = this.#timed?.before ?? 0
     this.#redirect = undefined
   }
 
