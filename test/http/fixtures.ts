@@ -13,7 +13,7 @@ import { isLasting } from '../../src/http/cookies/lasting-cookies.js'
 import type { HttpDatabase, HttpSession } from '../../src/http/exchange.js'
 
 export const SECRET = 'a secret for tests only'
-const TIMELINE = '7000000000000000001/1'
+export const TIMELINE = '7000000000000000001/1'
 
 class TestSession extends Session implements HttpSession {
   readonly #scope: AsyncLocalStorage<TestSession>

@@ -1,11 +1,16 @@
 /** A service that calls others: which tokens go to which server, and which come back. All services are real HTTP servers. */
 import { createServer, type IncomingMessage, request, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
+import { Hono } from 'hono'
 import { afterEach, describe, expect, test } from 'vitest'
+import { Position } from '../../src/core/position/position.js'
+import { memoryTokenStore } from '../../src/core/store/token-store.js'
 import { ConfigurationError } from '../../src/core/support/errors.js'
 import { betweenServices } from '../../src/http/client/services.js'
+import { tokenExchange } from '../../src/http/exchange.js'
+import { readYourWrites as onHono } from '../../src/http/hono.js'
 import { readYourWrites } from '../../src/http/node.js'
-import { type Described, TestDatabase } from './fixtures.js'
+import { type Described, TestDatabase, TIMELINE } from './fixtures.js'
 
 const closing: (() => void)[] = []
 afterEach(() => {
@@ -89,6 +94,53 @@ describe.each([
       expect(here.current.history.writes.toString()).toBe(writes)
       expect(here.current.user).toBe('ann')
     })
+  })
+})
+
+describe("while the token store takes a service's write,", () => {
+  type Handler = () => Promise<string>
+  const user = () => 'ann'
+  const FRAMEWORKS: Record<string, (db: TestDatabase, handler: Handler) => Promise<unknown>> = {
+    async Node(db, handler) {
+      return fetch(await serve(readYourWrites(db, { user })(async (_, res) => res.end(await handler()))))
+    },
+    async Hono(db, handler) {
+      const app = new Hono().use(onHono(db, { user }))
+      return app.get('/', async c => c.text(await handler())).request('/')
+    },
+    'a Fetch API handler'(db, handler) {
+      return tokenExchange(db)(new Headers(), { user: user(), method: 'GET' }).handle(async () => new Response(await handler()))
+    },
+  }
+
+  /** Returns the order of events. The store answers a turn of the event loop after the call could have returned. */
+  async function eventsOf(run: (db: TestDatabase, handler: Handler) => Promise<unknown>) {
+    const { origin } = await begin()
+    const events: string[] = []
+    const entries = memoryTokenStore()
+    const raise: typeof entries.raise = async (...args) => {
+      await new Promise(setImmediate)
+      events.push('stored')
+      await entries.raise(...args)
+    }
+    await entries.raise(user(), Position.at(TIMELINE, 1n))
+    const db = new TestDatabase({ store: { get: id => entries.get(id), raise } })
+
+    await run(db, async () => {
+      const answer = await betweenServices(db, { origins: [origin] }).fetch(`${origin}/write`, post)
+      events.push('returned')
+      return answer.text()
+    })
+    return [...events, 'ended']
+  }
+
+  test.each(Object.keys(FRAMEWORKS))("%s holds the response, and the call's timeout does not pay for that", async name => {
+    expect(await eventsOf(FRAMEWORKS[name]!)).toEqual(['returned', 'stored', 'ended'])
+  })
+
+  test('the call of a job waits, because there is no response to hold', async () => {
+    const events = await eventsOf((db, handler) => db.session(undefined, { user: user() }).run(handler))
+    expect(events).toEqual(['stored', 'returned', 'ended'])
   })
 })
 

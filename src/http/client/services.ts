@@ -110,7 +110,7 @@ export function betweenServices(db: { readonly currentSession: Session | undefin
 /** Status codes by which a gateway reports that it lost the answer of the service behind it. */
 const ANSWER_LOST = [502, 504]
 
-/** Resolves when the token store has the service's writes. Never rejects. */
+/** Resolves when the token store has the service's writes, or the response waits for that. Never rejects. */
 async function acceptAnswer(session: Session, answer: unknown, header: string, isWrite: boolean): Promise<void> {
   const { headers, status, statusCode } = (answer ?? {}) as Partial<Record<'headers' | 'status' | 'statusCode', unknown>>
   const tokens = listItems(headerValue(headers, header))
@@ -120,7 +120,12 @@ async function acceptAnswer(session: Session, answer: unknown, header: string, i
   if (tokens.length > 0 || (isWrite && isLost)) session.reportWrite(isWrite)
 
   if (shouldSettle(session, tokens)) await session.settleByPrimary()
-  await session.storing
+  if (!isResponseHeld(session)) await session.storing
+}
+
+/** A store that fails takes over a second. If the call waited too, its own timeout would abort an answer that has arrived. */
+function isResponseHeld({ onStoring, needs }: Session): boolean {
+  return onStoring !== undefined && needs.request?.isOver === false
 }
 
 /**
