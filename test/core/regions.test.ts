@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
 import { memoryCacheStore } from '../../src/core/cache/cache-store.js'
 import { fencedCache } from '../../src/core/cache/fenced-cache.js'
+import { memoryTokenStore } from '../../src/core/store/token-store.js'
 import type { SimulatedSession } from '../../src/engines/simulated/simulated-session.js'
 import { simulatedRegions, twoRegions } from '../engines/simulated-regions.js'
 
@@ -111,4 +112,22 @@ test('the fenced cache serves users who have written in another region', async (
   await pass(5_000)
   for (let i = 0; i < 3; i++) expect(await get(resident.token())).toBe('2')
   expect(loads).toBe(2)
+})
+
+test('a read that another region serves stores nothing, so its response does not wait for the store', async () => {
+  const { open, read, write, pass, replication } = simulatedRegions(['eu', 'us'])
+  const store = memoryTokenStore()
+  const [eu, us] = [await open('eu'), await open('us', { store })]
+  await write(us.session(undefined, ANN), 'k', 'old')
+  await pass(1_000)
+  replication['eu to us'].isPaused = true
+  const author = eu.session(undefined, ANN)
+  await write(author, 'k', 'new')
+  const stored = await store.get('ann')
+
+  const traveller = us.session(author.token(), ANN)
+  expect(await read(traveller, 'k')).toBe('new')
+  expect(traveller.lastOutcome).toMatchObject({ region: 'eu' })
+  await pass(1_000)
+  expect((await store.get('ann'))?.entries).toEqual(stored?.entries)
 })

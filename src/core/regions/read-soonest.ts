@@ -171,7 +171,7 @@ class ReadInRegions<R> {
     if (outcome?.guarantee !== guarantee) throw new Error('this answer may be incomplete')
 
     return () => {
-      session.merge(own)
+      session.mergeReads(own)
       if (part === 'known') session.served.degradeTo('stale')
       // No position of this region describes these rows, so no cache may keep them.
       session.served.readFrom(undefined)
