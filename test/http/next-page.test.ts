@@ -270,6 +270,21 @@ test("a service that knows a redirect's token sees what the client has since wri
   expect(await throughService(otherGateway)).toBe('changed')
 })
 
+test("a replica that is down does not keep a job's token on the primary", async () => {
+  const shop = await newShop({ nodes: [{ id: 'a' }, { id: 'b' }, { id: 'c' }] })
+  const worker = await shop.startProcess('worker')
+  shop.cluster.crash('c')
+  await shop.submit(findOrder)
+  await shop.page()
+  shop.cluster.resumeReplay('b')
+  await shop.placeOrder('paid')
+
+  const { session, run } = shop.open('GET')
+  const job = worker.session(session.token())
+  await run(() => findOrder(job))
+  expect(job.lastOutcome).toMatchObject({ node: 'b', guarantee: 'read-your-writes' })
+})
+
 test("a client of one user keeps another device's write in its token, for routes that name no user", async () => {
   const shop = await newShop({ store: memoryTokenStore() }, { user: 'ann' })
   await shop.page()
