@@ -64,6 +64,8 @@ type World = Awaited<ReturnType<typeof afterTwoWrites>>
 
 interface Kind {
   readonly store?: StoreState
+  /** Whether a token passes it on as a floor, rather than as a write. */
+  readonly staysFloor?: boolean
   open(world: World): SimulatedSession
 }
 
@@ -79,7 +81,7 @@ const FLOORS: Record<string, Kind> = {
       return session
     },
   },
-  'the floor of a redirect': { open: world => world.db.session(redirectToken(withToken(world))) },
+  'the floor of a redirect': { staysFloor: true, open: world => world.db.session(redirectToken(withToken(world))) },
 }
 
 const UNCERTAINTIES: Record<string, Kind> = {
@@ -145,7 +147,7 @@ describe.each(Object.entries(FLOORS))('%s', (_name, kind) => {
   })
 
   test('fails no copy without a primary, unless a token has made a write of it', async () => {
-    expect(await readCopies(kind, false)).toEqual({ ...forAllCopies(DEGRADED), [BY_TOKEN]: FAILED })
+    expect(await readCopies(kind, false)).toEqual({ ...forAllCopies(DEGRADED), [BY_TOKEN]: kind.staysFloor ? DEGRADED : FAILED })
   })
 })
 
