@@ -151,6 +151,28 @@ describe('a failover', () => {
     expect([await read(early), await readObject()]).toMatchObject([untold, untold])
   })
 
+  test('that loses the write during a read on a replica is not reported either', async () => {
+    const { cluster, during, pass, writer, reader, write } = await sharedWorld()
+    cluster.cut('a', 'b')
+    cluster.resumeReplay('c')
+    await write()
+    await during(() => writer.shareWrites(DOC))
+    await pass(1_000)
+
+    cluster.server('c').readDelayMs = 4_000
+    const session = reader.session()
+    await session.includeWritesTo('doc')
+    const reading = session.read(['k'])
+    await pass(100)
+    cluster.crash('a')
+    cluster.resumeReplay('b')
+    cluster.promote('b')
+
+    await during(() => reading)
+    expect(reader.status()).toContainEqual(expect.objectContaining({ node: 'b', role: 'primary' }))
+    expect(session.lastOutcome).toMatchObject({ node: 'c', possiblyLost: false })
+  })
+
   test('that keeps the write keeps readers off a replica that lacks it, until that has caught up', async () => {
     const { cluster, during, pass, writer, write, readObject, settle } = await sharedWorld()
     cluster.resumeReplay('b')

@@ -8,6 +8,7 @@ import type { Position } from '../position/position.js'
 import { type Fence, fenceOf, keptOf } from '../routing/fence.js'
 import { endAppliedRedirect } from '../session/redirect-floor.js'
 import type { Session } from '../session/session.js'
+import { neededBy } from '../token/history.js'
 import type { ScopeId } from '../token/scope.js'
 import type { EngineNode, Lease } from './engine.js'
 import { LostWriteError, NotArrivedError } from './errors.js'
@@ -125,7 +126,7 @@ export class Fences<L extends Lease, N extends EngineNode<L>> {
   #fenceNow(session: Session, scopes: readonly ScopeId[] | undefined, signal: AbortSignal | undefined): Fence | Promise<Fence> {
     const { cluster, lostWrites } = this.#context
     const fence = fenceOf(session.causal.here, session.guarantee, cluster, scopes)
-    if (fence.kind !== 'possibly-lost') return session.causal.lacksAbroad ? { ...fence, lacksAbroad: true } : fence
+    if (fence.kind !== 'possibly-lost') return withRemarks(fence, session, scopes)
     this.#reportLoss(session, fence)
     return lostWrites === 'reissue' ? fence : this.#failLost(session, fence, signal)
   }
@@ -170,4 +171,12 @@ export class Fences<L extends Lease, N extends EngineNode<L>> {
     if (!session.quiet) onLostWrite(session, position)
     publish('tidemark:possibly-lost', () => ({ db: name, position: position.toString(), verdict, lineage }))
   }
+}
+
+/** Adds what the read's outcome must know of its session. No session has both other regions and included objects. */
+function withRemarks(fence: Fence, { causal, guarantee }: Session, scopes: readonly ScopeId[] | undefined): Fence {
+  if (causal.lacksAbroad) return { ...fence, lacksAbroad: true }
+
+  const hasObjects = causal.floors.timed?.objects !== undefined
+  return hasObjects ? { ...fence, withoutObjects: neededBy(causal.history, guarantee, scopes) } : fence
 }

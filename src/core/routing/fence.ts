@@ -43,6 +43,8 @@ export type Fence = FenceKind & {
   readonly floor?: 'blocks' | 'expired' | 'dropped'
   /** @internal If the floor is `dropped`: the fence that includes it. */
   readonly withFloor?: Fence
+  /** @internal Set if the fence also covers included objects: the session's own part, whose loss alone is reported. */
+  readonly withoutObjects?: Position
   readonly isLatest?: true
   /** @internal The kind is `primary` because the session is uncertain, so a quorum may serve in an outage: see `quorum.ts`. */
   readonly acceptsQuorum?: true
@@ -126,6 +128,7 @@ export function isLeftMeanwhile(fence: Fence, cluster: Cluster, node: Node | und
   // that it showed the write. The primary that this router knows is outdated and lacks it.
   if (fence.kind === 'at' && isLater(fence.lineage, cluster.lineage)) return node !== undefined && !opens(fence, node)
   if (node !== undefined && isReplaced(fence, cluster, node)) return true
+  if (fence.withoutObjects !== undefined) return fence.withoutObjects.entries.some(entry => isLeft(entry, cluster))
   if (fence.kind === 'at') return isLeft(fence, cluster) || fence.others?.entries.some(entry => isLeft(entry, cluster)) === true
   // The position belonged to the present history when the read began. If the cluster has returned to another
   // history since, the read was served by a server that should not have been promoted.
