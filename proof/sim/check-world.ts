@@ -6,6 +6,7 @@ import { checkErrors } from './held-writes.js'
 import { checkDiverged, checkOperations, checkOwnCaches, checkServers } from './own-rules.js'
 import { checkPages } from './pages.js'
 import { type Noted, recordOf } from './recorder.js'
+import { checkSharedWrites } from './shared-writes.js'
 import type { SimWorld } from './sim-world.js'
 import { Truth } from './truth.js'
 
@@ -28,6 +29,7 @@ export async function checkWorld(world: SimWorld): Promise<readonly HistoryRecor
   else if (plan.latest !== undefined) countLatest(world, operations)
   if (plan.commitWait !== undefined) checkErrors(facts, violations)
   checkPages(facts, violations)
+  checkSharedWrites(world.sharing, facts, violations)
   checkOperations(facts, plan.quorums, violations)
   world.fills.check(facts, violations)
   checkOwnCaches(operations, violations)

@@ -114,6 +114,7 @@ function weightsOf({
     | 'stuck-replicas'
     | 'unseen-failover'
     | 'store-cut'
+    | 'store-forgets'
     | 'overload'
     | 'stop-process'
     | 'unlist'

@@ -38,6 +38,8 @@ export const EXCUSES = Object.freeze({
   'lost-before-device-knew': 'limit',
   /** The writer reached neither the token store nor the primary after its commit, and logged that. Other devices may miss it. */
   'store-and-primary-lost': 'limit',
+  /** The token store forgets a key, and then a delayed, older position of that key arrives. */
+  'older-position-returned': 'limit',
   /** Without a primary, a read misses another device's write that the token store lacks. Its outcome says `eventual`. */
   'floor-dropped': 'limit',
   /** A monotonic read in another region goes back behind a lost value, which came from a region that still has it. */

@@ -37,6 +37,10 @@ const COMMIT_WAIT = [
   'caller stayed', 'caller moved',
 ].map(each => `commit wait: ${each}`) // biome-ignore format: a list of words
 
+const SHARED_WRITES = [
+  'after', 'transaction', 'transaction without a session', 'beside a rollback', 'replica served a user', 'replica served an object',
+].map(each => `shared writes: ${each}`).concat('fault store-forgets') // biome-ignore format: a list of words
+
 const NUMBERED = ['fault lose-tail', 'numbered: number used again, and seen', 'numbered: replica skips a commit']
 
 const REGION_FAULTS = [
@@ -61,6 +65,7 @@ export const EXPECTED: readonly string[] = [
   ...COPIES.map(each => `copy: ${each}`),
   ...LATEST.map(each => `latest: ${each}`),
   ...COMMIT_WAIT,
+  ...SHARED_WRITES,
   'fault stop-process',
   'fault overload',
   'reason replica-overloaded',
@@ -80,7 +85,8 @@ export const EXPECTED: readonly string[] = [
   ...REGIONS,
 ]
 
-/** `only`: the run had only worlds with several regions, or only worlds with commit wait. */
+/** `only`: the run had only one kind of world. */
 export function neverHappened(coverage: Coverage, only?: Focus): readonly string[] {
-  return (only?.regions ? REGIONS : only?.commitWait ? COMMIT_WAIT : EXPECTED).filter(what => (coverage[what] ?? 0) === 0)
+  const ofOneCluster = only?.commitWait ? COMMIT_WAIT : only?.sharedWrites ? SHARED_WRITES : EXPECTED
+  return (only?.regions ? REGIONS : ofOneCluster).filter(what => (coverage[what] ?? 0) === 0)
 }

@@ -161,6 +161,9 @@ export async function applyFault(fault: Fault, world: SimWorld): Promise<void> {
         () => world.storeCuts.set(fault.router, fault.how),
         () => world.storeCuts.delete(fault.router),
       )
+    case 'store-forgets':
+      happens('the shared writes')
+      return world.sharing.forget(world.simulation.now())
     case 'cache-fails':
       if (fault.how === 'forgets') {
         happens('and forgets')

@@ -6,6 +6,8 @@ export interface Focus {
   readonly regions?: boolean
   /** Only the worlds with commit wait are played. They need no other condition either. */
   readonly commitWait?: boolean
+  /** Only the worlds with shared writes are played. They need no other condition either. */
+  readonly sharedWrites?: boolean
   readonly world?: Partial<Pick<World, 'quorums' | 'asyncCommit' | 'model'>>
   /** The servers number their commits. `gaps`: replicas also apply them out of order. Default: they have one log. */
   readonly numbered?: true | 'gaps'

@@ -17,6 +17,7 @@
  * - **`latest`**, in three seeds of ten, also by table and beside outside writers.
  * - **Commit wait**, in every fourth seed, with drifting clocks, stopped processes and
  *   rebuilt replicas.
+ * - **Shared writes**, in every fourth seed: for users and objects, inside transactions, and with a store that forgets.
  * - **Quorums without a primary**, in one seed of 32, with a promotion that one router misses.
  * - **Several regions**, in every fourth seed. Users travel while links fail and primaries are replaced.
  *   Users must see their writes everywhere or be told, and all regions must end with the same rows

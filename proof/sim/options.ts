@@ -12,6 +12,8 @@ Usage: npm run sim -- [options]
   --jobs N      The number of threads (default: all cores)
   --regions     Run only the worlds with several regions that take writes
   --commit-wait Run only the worlds with commit wait
+  --shared-writes
+                Run only the worlds with writes that are shared with other users
   --seed K      Run only this seed, and print its history
   --keep LIST   With --seed: run only these steps of its schedule. A failure prints the list
   --mutants     Run deliberately broken versions of the core. The rules must catch each of them
@@ -31,6 +33,8 @@ export interface RunSettings {
   readonly regions: boolean
   /** Only the worlds with commit wait. */
   readonly commitWait: boolean
+  /** Only the worlds with shared writes. */
+  readonly sharedWrites: boolean
   readonly json: boolean
 }
 
@@ -43,6 +47,8 @@ export interface ReplaySettings {
   readonly regions: boolean
   /** Only the world with commit wait. */
   readonly commitWait: boolean
+  /** Only the world with shared writes. */
+  readonly sharedWrites: boolean
   readonly json: boolean
 }
 
@@ -65,6 +71,23 @@ const DEFAULT_OPS = 500
 /** If a mutant survives this many seeds, the rules have not caught it. */
 const DEFAULT_MUTANT_SEEDS = 1_000
 
+type WorldFlags = Partial<Record<'regions' | 'commit-wait' | 'shared-writes' | 'mutants', boolean | undefined>>
+
+/** The one kind of world that the flags select, if any. */
+function worldsOf({
+  regions = false,
+  'commit-wait': commitWait = false,
+  'shared-writes': sharedWrites = false,
+  mutants,
+}: WorldFlags) {
+  if (commitWait && (regions || mutants)) throw new UsageError('--commit-wait excludes --regions and --mutants')
+  if (regions && mutants) throw new UsageError('--regions and --mutants exclude each other')
+  if (sharedWrites && (regions || commitWait || mutants)) {
+    throw new UsageError('--shared-writes excludes --regions, --commit-wait and --mutants')
+  }
+  return { regions, commitWait, sharedWrites }
+}
+
 /** Parses the arguments. Throws `UsageError` for wrong ones. */
 export function parseSimOptions(args: readonly string[]): SimSettings {
   const { values, positionals } = parse(args, {
@@ -76,6 +99,7 @@ export function parseSimOptions(args: readonly string[]): SimSettings {
     keep: { type: 'string' },
     regions: { type: 'boolean' },
     'commit-wait': { type: 'boolean' },
+    'shared-writes': { type: 'boolean' },
     mutants: { type: 'boolean' },
     only: { type: 'string' },
     remember: { type: 'boolean' },
@@ -85,16 +109,13 @@ export function parseSimOptions(args: readonly string[]): SimSettings {
   refusePositionals(positionals)
   if (values.help) return { mode: 'help' }
   const json = values.json ?? false
-  const regions = values.regions ?? false
-  const commitWait = values['commit-wait'] ?? false
-  if (commitWait && (regions || values.mutants)) throw new UsageError('--commit-wait excludes --regions and --mutants')
+  const worlds = worldsOf(values)
   const ops = wholeNumber('--ops', values.ops, DEFAULT_OPS, 1, 1_000_000)
   if (values.keep !== undefined && values.seed === undefined)
     throw new UsageError('--keep needs --seed: it selects steps of one seed')
   if (values.only !== undefined && !values.mutants) throw new UsageError('--only needs --mutants: it selects some of them')
   const remember = values.remember ?? false
   if (remember && !values.mutants) throw new UsageError('--remember needs --mutants: it notes their seeds')
-  if (regions && values.mutants) throw new UsageError('--regions and --mutants exclude each other')
   if (values.seed !== undefined) {
     if (values.mutants) throw new UsageError('--seed and --mutants exclude each other')
     return {
@@ -102,8 +123,7 @@ export function parseSimOptions(args: readonly string[]): SimSettings {
       seed: wholeNumber('--seed', values.seed, 0, 0, MAX_SEED),
       ops,
       keep: values.keep,
-      regions,
-      commitWait,
+      ...worlds,
       json,
     }
   }
@@ -112,5 +132,5 @@ export function parseSimOptions(args: readonly string[]): SimSettings {
   const seeds = (fallback: number) => wholeNumber('--seeds', values.seeds, fallback, 1, MAX_SEED)
   if (values.mutants)
     return { mode: 'mutants', seeds: seeds(DEFAULT_MUTANT_SEEDS), from, ops, jobs, only: values.only, remember, json }
-  return { mode: 'run', seeds: seeds(DEFAULT_SEEDS), from, ops, jobs, regions, commitWait, json }
+  return { mode: 'run', seeds: seeds(DEFAULT_SEEDS), from, ops, jobs, ...worlds, json }
 }

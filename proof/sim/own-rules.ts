@@ -26,6 +26,8 @@ export const OWN_RULES = Object.freeze({
   'one-database': 'With commit wait, a session never reads an older value than it has read before',
   'request-in-order': 'With sessions, a request never reads an older value than it has read before, while there is a primary',
   'errors-wait': 'A read with commit wait shows the rows that an earlier error or rollback has told of',
+  'shared-write-seen': 'A named user, and a session that includes a named object, sees every write that was shared before',
+  'no-loss-of-others': 'A session that has only included objects is never told of a lost write',
   'everything-ends': 'Every request gets an answer, whatever fails, and a closed router leaves nothing behind',
 })
 

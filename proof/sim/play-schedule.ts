@@ -14,6 +14,7 @@ import { request } from './requests.js'
 import { mendAll } from './roles.js'
 import type { Schedule } from './schedule.js'
 import type { Coverage, Violation } from './seed-report.js'
+import { readShared, shareAndLook } from './shared-writes.js'
 import { SimWorld, type WorldEvent } from './sim-world.js'
 
 export interface Played {
@@ -80,6 +81,8 @@ async function play({ steps, endMs }: Schedule, world: SimWorld): Promise<void> 
       else if (step.kind === 'page') begin(readPage(step, world))
       else if (step.kind === 'request-page') begin(requestPage(step, world))
       else if (step.kind === 'held-write') begin(writeAndLook(step, world))
+      else if (step.kind === 'shared-write') begin(shareAndLook(step, world))
+      else if (step.kind === 'shared-read') begin(readShared(step, world))
       else begin(applyFault(step.fault, world))
     })
   }

@@ -4,7 +4,8 @@ import type { SeedWorld } from './seed-worlds.js'
 /** Plays one world of a seed, and judges the result. The same world gives the same report on every machine. */
 export async function playSeed(world: SeedWorld): Promise<SeedReport> {
   const { violations, coverage, operations, broken } = await world.play()
-  const { seed, hasRegions, hasCommitWait } = world
+  const { seed, hasRegions, hasCommitWait, hasSharedWrites } = world
   const place = broken.length === 0 ? 'worlds inside the model' : 'worlds outside the model'
-  return { seed, hasRegions, hasCommitWait, ops: operations, violations, broken, coverage: { ...coverage, [place]: 1 } }
+  const kind = { hasRegions, hasCommitWait, hasSharedWrites }
+  return { seed, ...kind, ops: operations, violations, broken, coverage: { ...coverage, [place]: 1 } }
 }

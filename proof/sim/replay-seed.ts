@@ -5,16 +5,17 @@ import { placeOf } from './fault-model.js'
 import { parseIndices } from './index-list.js'
 import type { ReplaySettings } from './options.js'
 import { historyLines, printViolations } from './print-history.js'
-import { oneCluster, type SeedWorld, severalRegions, withCommitWait } from './seed-worlds.js'
+import { oneCluster, type SeedWorld, severalRegions, withCommitWait, withSharedWrites } from './seed-worlds.js'
 
 /**
  * Plays the worlds of one seed, or some steps of one of them, and prints the history: as text, or as JSON Lines for other tools.
  * Steps and JSON Lines belong to a single world.
  */
 export async function replaySeed(settings: ReplaySettings, terminal: Terminal): Promise<number> {
-  const { seed, ops, keep, json, regions, commitWait } = settings
-  const worlds: SeedWorld[] = regions ? [] : [(commitWait ? withCommitWait : oneCluster)(seed, ops)]
-  if (regions || (keep === undefined && !json && !commitWait)) worlds.push(severalRegions(seed))
+  const { seed, ops, keep, json, regions, commitWait, sharedWrites } = settings
+  const draw = commitWait ? withCommitWait : sharedWrites ? withSharedWrites : oneCluster
+  const worlds: SeedWorld[] = regions ? [] : [draw(seed, ops)]
+  if (regions || (keep === undefined && !json && draw === oneCluster)) worlds.push(severalRegions(seed))
   let violations = 0
   for (const world of worlds) violations += await replay(world, settings, terminal)
   return violations === 0 ? EXIT.OK : EXIT.FAILED

@@ -7,7 +7,7 @@ import type { RunSettings } from './options.js'
 import { historyLines, printViolations } from './print-history.js'
 import { type RunReport, runSeeds } from './run-seeds.js'
 import type { Coverage, SeedReport } from './seed-report.js'
-import { oneCluster, severalRegions, withCommitWait } from './seed-worlds.js'
+import { oneCluster, severalRegions, withCommitWait, withSharedWrites } from './seed-worlds.js'
 import { shrinkSeed } from './shrink-seed.js'
 
 /** After this many failed seeds, the run ends. More failures would tell nothing new. */
@@ -20,8 +20,8 @@ const COVERAGE_SEEDS = 1_000
 
 /** Runs the seeds and prints the results. Fails if a rule was broken, or if an expected event never happened. */
 export async function runAndReport(settings: RunSettings, terminal: Terminal): Promise<number> {
-  const { seeds, from, ops, jobs, regions, commitWait, json } = settings
-  const focus = regions || commitWait ? { regions, commitWait } : undefined
+  const { seeds, from, ops, jobs, regions, commitWait, sharedWrites, json } = settings
+  const focus = regions || commitWait || sharedWrites ? { regions, commitWait, sharedWrites } : undefined
   const startedAt = performance.now()
   const report = await runSeeds({
     seeds,
@@ -57,12 +57,18 @@ function printCounts({ coverage, failures }: RunReport, terminal: Terminal): voi
   for (const [what, times] of Object.entries(coverage)) if (!/^(excuse|worlds) /.test(what)) print(times, what)
   for (const [name, needs] of Object.entries(EXCUSES))
     print(coverage[`excuse ${name}`] ?? 0, `excuse ${name} (${needs === 'limit' ? 'in any world' : `without ${needs}`})`)
-  for (const { seed, hasRegions, hasCommitWait, broken, violations } of failures) {
-    const flag = hasRegions ? ' --regions' : hasCommitWait ? ' --commit-wait' : ''
-    terminal.print(`--seed ${seed}${flag} broke ${violations[0]!.rule}, ${placeOf(broken)}`)
+  for (const failure of failures) {
+    const { seed, broken, violations } = failure
+    terminal.print(`--seed ${seed}${flagOf(failure)} broke ${violations[0]!.rule}, ${placeOf(broken)}`)
   }
   for (const [place, { worlds, failed }] of Object.entries(countPlaces(coverage, failures)))
     terminal.print(`${place} the model: ${failed} of ${worlds} worlds failed`)
+}
+
+/** The option that selects the world of this report. */
+function flagOf({ hasRegions, hasCommitWait, hasSharedWrites }: SeedReport): string {
+  if (hasRegions) return ' --regions'
+  return hasCommitWait ? ' --commit-wait' : hasSharedWrites ? ' --shared-writes' : ''
 }
 
 function countPlaces(coverage: Coverage, failures: readonly SeedReport[]) {
@@ -79,10 +85,11 @@ function printJson(
   never: readonly string[],
   terminal: Terminal,
 ): void {
-  const failed = failures.map(({ seed, hasRegions, hasCommitWait, broken, violations }) => ({
+  const failed = failures.map(({ seed, hasRegions, hasCommitWait, hasSharedWrites, broken, violations }) => ({
     seed,
     hasRegions,
     hasCommitWait,
+    hasSharedWrites,
     broken,
     rules: [...new Set(violations.map(({ rule }) => rule))],
   }))
@@ -103,19 +110,16 @@ function countOf({ failures }: RunReport): number {
 }
 
 /** Prints the shrunk history, the violated rule, and the command that repeats it. With --json, prints to stderr. */
-async function explain(
-  { seed, hasRegions, hasCommitWait, violations }: SeedReport,
-  ops: number,
-  json: boolean,
-  terminal: Terminal,
-): Promise<void> {
+async function explain(report: SeedReport, ops: number, json: boolean, terminal: Terminal): Promise<void> {
+  const { seed, hasRegions, hasCommitWait, hasSharedWrites, violations } = report
   const [first] = violations
   if (first === undefined) return
   const until = performance.now() + SHRINK_MS
   if (!json) terminal.progress(`shrinking seed ${seed}`)
-  const world = hasRegions ? severalRegions(seed) : (hasCommitWait ? withCommitWait : oneCluster)(seed, ops)
+  const draw = hasCommitWait ? withCommitWait : hasSharedWrites ? withSharedWrites : oneCluster
+  const world = hasRegions ? severalRegions(seed) : draw(seed, ops)
   const { played, keep } = await shrinkSeed(world, first.rule, () => performance.now() > until || terminal.signal.aborted)
-  const command = `npm run sim -- --seed ${seed} ${hasRegions ? '--regions' : `--ops ${ops}`}${hasCommitWait ? ' --commit-wait' : ''} --keep ${keep}`
+  const command = `npm run sim -- --seed ${seed}${hasRegions ? '' : ` --ops ${ops}`}${flagOf(report)} --keep ${keep}`
   if (json) {
     terminal.warn(`seed ${seed} broke ${first.rule}: ${first.words}\nto replay: ${command}`)
     return

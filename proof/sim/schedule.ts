@@ -35,6 +35,8 @@ export interface World {
   readonly latest?: { readonly byTable: boolean }
   /** Set if all routers have commit wait. `seenAfterMs`: the greatest bound by the slowest clock, in true time. */
   readonly commitWait?: { readonly boundMs: number; readonly seenAfterMs: number }
+  /** Set if some writes are shared with other users. */
+  readonly sharesWrites?: true
   /** Set if the servers number their commits, as MySQL does. */
   readonly numbered?: Required<NumberingOptions>
   /** Set if the world is kept inside the fault model. */
@@ -104,7 +106,42 @@ export interface DevicePlan {
   readonly guarantee: Guarantee
 }
 
-export type Step = RequestStep | FaultStep | OutsideWriteStep | SessionlessReadStep | HeldWriteStep | PageStep | RequestPageStep
+export type Step =
+  | RequestStep
+  | FaultStep
+  | OutsideWriteStep
+  | SessionlessReadStep
+  | HeldWriteStep
+  | PageStep
+  | RequestPageStep
+  | SharedWriteStep
+  | SharedReadStep
+
+/** A write that is shared with the readers of its key's object, and perhaps with `user`. Then `reader` runs. */
+export interface SharedWriteStep {
+  readonly kind: 'shared-write'
+  readonly at: number
+  readonly router: number
+  readonly key: string
+  readonly user: string | undefined
+  /** Where `shareWrites` is called. `beside a rollback`: after the write, while its session has a transaction that gives up. */
+  readonly how: 'after' | 'transaction' | 'transaction without a session' | 'beside a rollback'
+  readonly reader: SharedReadStep
+}
+
+/** A read without a token: by `user`, or else by a session that includes the key's object. */
+export interface SharedReadStep {
+  readonly kind: 'shared-read'
+  readonly at: number
+  readonly router: number
+  readonly key: string
+  readonly user: string | undefined
+  /** Another object, which the session includes before each read. */
+  readonly alsoIncludes: string | undefined
+  /** The same session reads once more after this time. */
+  readonly againAfterMs: number | undefined
+  readonly ladder: readonly RungPlan[] | undefined
+}
 
 /** Reads of one session with commit wait, one after the other. Each tries one of `servers` first; a number names a node. */
 export interface PageStep {
@@ -312,6 +349,8 @@ export type Fault =
   | { readonly name: 'join'; readonly applyDelayMs: number; readonly ms: number }
   | { readonly name: 'leave'; readonly target: number; readonly ms: number }
   | { readonly name: 'store-fails'; readonly how: 'fails' | 'hangs' | 'slow'; readonly ms: number }
+  /** The token store forgets the users and objects with which writes are shared. */
+  | { readonly name: 'store-forgets' }
   | { readonly name: 'store-cut'; readonly router: number; readonly how: 'fails' | 'hangs'; readonly ms: number }
   | { readonly name: 'authority-fails'; readonly how: 'fails' | 'hangs' | 'slow'; readonly ms: number }
   | { readonly name: 'cache-fails'; readonly how: 'fails' | 'hangs' | 'forgets'; readonly ms: number }

@@ -19,6 +19,7 @@ export interface SeedReport {
   readonly hasRegions: boolean
   /** Whether it is about the seed's world with commit wait. */
   readonly hasCommitWait?: boolean | undefined
+  readonly hasSharedWrites?: boolean | undefined
   readonly ops: number
   readonly violations: readonly Violation[]
   /** The assumptions that the world has broken. None: it has stayed inside the fault model. */

@@ -1,9 +1,10 @@
-/** The worlds that belong to a seed: one cluster, one cluster with commit wait, and several regions that take writes. */
+/** The worlds that belong to a seed: one cluster, one with commit wait, one with shared writes, and several regions that take writes. */
 
 import { drawCopies } from './copies.js'
 import { drawCommitWait } from './draw-commit-wait.js'
 import { drawOverload } from './draw-overload.js'
 import { drawSchedule } from './draw-schedule.js'
+import { drawSharedWrites } from './draw-shared-writes.js'
 import { drawStoreCuts } from './draw-store-cuts.js'
 import { type Focus, isInFocus } from './focus.js'
 import { type Played, playSchedule } from './play-schedule.js'
@@ -19,6 +20,7 @@ export interface SeedWorld {
   /** Whether it has several regions that take writes. */
   readonly hasRegions: boolean
   readonly hasCommitWait?: boolean
+  readonly hasSharedWrites?: boolean
   /** The world in one line of text. */
   readonly summary: string
   readonly steps: number
@@ -32,7 +34,7 @@ interface AnySchedule<S> {
   readonly steps: readonly S[]
 }
 
-/** Of so many seeds, one also plays its world with several regions. Another one plays its world with commit wait. */
+/** Of so many seeds, one also plays its world with several regions. Two others play those with commit wait and shared writes. */
 const REGIONS_EVERY = 4
 /** Of so many seeds, one has the world of `quorum-outage.ts` as its cluster. */
 const QUORUM_OUTAGE_EVERY = 32
@@ -41,10 +43,12 @@ const QUORUM_OUTAGE_EVERY = 32
 export function worldsToPlay(seed: number, ops: number, focus: Focus | undefined): readonly SeedWorld[] {
   if (focus?.regions) return [severalRegions(seed)]
   if (focus?.commitWait) return [withCommitWait(seed, ops)]
+  if (focus?.sharedWrites) return [withSharedWrites(seed, ops)]
   const schedule = drawOneCluster(seed, ops)
   if (focus !== undefined && !isInFocus(schedule, focus)) return []
   const world = seedWorld(schedule, playSchedule, false)
   if (focus === undefined && seed % REGIONS_EVERY === 2) return [world, withCommitWait(seed, ops)]
+  if (focus === undefined && seed % REGIONS_EVERY === 3) return [world, withSharedWrites(seed, ops)]
   return focus === undefined && seed % REGIONS_EVERY === 0 ? [world, severalRegions(seed)] : [world]
 }
 
@@ -59,6 +63,10 @@ export function drawOneCluster(seed: number, ops: number): Schedule {
 
 export function withCommitWait(seed: number, ops: number): SeedWorld {
   return { ...seedWorld(drawCommitWait(seed, ops), playSchedule, false), hasCommitWait: true }
+}
+
+export function withSharedWrites(seed: number, ops: number): SeedWorld {
+  return { ...seedWorld(drawSharedWrites(seed, ops), playSchedule, false), hasSharedWrites: true }
 }
 
 export function severalRegions(seed: number): SeedWorld {

@@ -32,6 +32,7 @@ import { isNumbered, timelineOf as numberedTimelineOf, ReusedNumbers } from './r
 import { MAX_WAITING, type Newest, READERS, RouterProcess } from './router-process.js'
 import type { Death, DevicePlan, Schedule, World } from './schedule.js'
 import { Tally } from './seed-report.js'
+import { SharedWriteLog } from './shared-writes.js'
 import { SilentLosses } from './silent-losses.js'
 import type { ResponseHeaders } from './token-carrier.js'
 import type { Term } from './truth.js'
@@ -67,6 +68,7 @@ export class SimWorld {
   readonly violations = new Violations()
   readonly events: WorldEvent[] = []
   readonly fills = new FillWatch()
+  readonly sharing = new SharedWriteLog()
   /** The failures of the shared stores. */
   readonly storeGets: Flakiness
   readonly storeRaises: Flakiness
@@ -133,7 +135,8 @@ export class SimWorld {
     for (const id of this.cluster.ids) this.cluster.onServer(this.cluster.server(id))
     this.cluster.balance(READERS, this.members.slice(1))
     this.cluster.primary?.markTable.create(Position.zero)
-    const createStore = () => memoryTokenStore({ now, maxUsers: MAX_KEPT })
+    const emptyStore = () => memoryTokenStore({ now, maxUsers: MAX_KEPT })
+    const createStore = world.sharesWrites ? () => this.sharing.watch(emptyStore(), world.keys) : emptyStore
     const store = world.store && flakyTokenStore(createStore, now, this.storeGets, this.storeRaises)
     this.#forgetful = new ForgetfulCacheStore(now)
     const misled = (how: string) => this.violations.add('one-primary', `${OWN_RULES['one-primary']}; but ${how}`)

@@ -8,6 +8,7 @@ import { NUMBERED_MUTANTS } from './numbered.js'
 import { POSITION_MUTANTS } from './positions.js'
 import { REGION_MUTANTS } from './regions.js'
 import { SESSION_MUTANTS } from './sessions.js'
+import { SHARED_WRITE_MUTANTS } from './shared-writes.js'
 import { STORE_MARK_MUTANTS } from './store-mark.js'
 import { SUCCESSION_MUTANTS } from './succession.js'
 import { TRANSACTION_MUTANTS } from './transactions.js'
@@ -18,6 +19,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...AUTHORITY_MUTANTS,
   ...SESSION_MUTANTS,
   ...STORE_MARK_MUTANTS,
+  ...SHARED_WRITE_MUTANTS,
   ...REGION_MUTANTS,
   ...ENGINE_MUTANTS,
   ...LATEST_MUTANTS,
