@@ -12,7 +12,14 @@ import { MutatedTree, patched } from '../../proof/sim/mutants/mutated-tree.js'
 import { parseSimOptions } from '../../proof/sim/options.js'
 import { playSchedule } from '../../proof/sim/play-schedule.js'
 import { Tally } from '../../proof/sim/seed-report.js'
-import { drawOneCluster, severalRegions, withCommitWait, withSteps, worldsToPlay } from '../../proof/sim/seed-worlds.js'
+import {
+  drawOneCluster,
+  severalRegions,
+  withCommitWait,
+  withSharedWrites,
+  withSteps,
+  worldsToPlay,
+} from '../../proof/sim/seed-worlds.js'
 import { UsageError } from '../../src/cli/errors.js'
 import { compiledTree } from '../support/compiled-tree.js'
 
@@ -83,7 +90,7 @@ describe('worlds with several regions', () => {
   })
 
   test('are played by every fourth seed, and on request', () => {
-    expect(worldsToPlay(3, OPS, undefined).map(({ hasRegions }) => hasRegions)).toEqual([false])
+    expect(worldsToPlay(1, OPS, undefined).map(({ hasRegions }) => hasRegions)).toEqual([false])
     expect(worldsToPlay(4, OPS, undefined).map(({ hasRegions }) => hasRegions)).toEqual([false, true])
     expect(worldsToPlay(3, OPS, { regions: true }).map(({ hasRegions }) => hasRegions)).toEqual([true])
   })
@@ -98,6 +105,17 @@ test('worlds with commit wait break no rule, and replicas serve in them', async 
   }
   expect(coverage.coverage['commit wait: replica served']).toBeGreaterThan(20)
   expect(worldsToPlay(2, OPS, undefined).map(({ hasCommitWait }) => hasCommitWait)).toEqual([undefined, true])
+})
+
+test('worlds with shared writes break no rule, and replicas serve their readers', async () => {
+  const coverage = new Tally()
+  for (let seed = 1; seed <= 4; seed++) {
+    const played = await withSharedWrites(seed, OPS).play()
+    expect(played.violations, `seed ${seed}`).toEqual([])
+    coverage.addAll(played.coverage)
+  }
+  expect(coverage.coverage['shared writes: replica served an object']).toBeGreaterThan(20)
+  expect(worldsToPlay(3, OPS, undefined).map(({ hasSharedWrites }) => hasSharedWrites)).toEqual([undefined, true])
 })
 
 describe('coverage', () => {
