@@ -100,8 +100,7 @@ export class StoredPositions {
    */
   async distrust(): Promise<void> {
     this.#distrustedAt = this.#clock.wallNow()
-    await this.#writer?.cover()
-    this.#keepMark()
+    await this.#writer?.cover().then(() => this.#keepMark())
   }
 
   /**
