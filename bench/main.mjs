@@ -6,11 +6,12 @@ const BENCHMARKS = {
   relief: () => import('./relief.mjs'),
   primary: () => import('./primary.mjs'),
   outage: () => import('./outage.mjs'),
-  // `npm run bench` compiles these four from their folders in bench.
+  // `npm run bench` compiles these five from their folders in bench.
   unleash: () => import('../.tmp/bench/unleash/run.js'),
   'unleash-cost': () => import('../.tmp/bench/unleash/cost/run.js'),
   overhead: () => import('../.tmp/bench/overhead/run.js'),
   counts: () => import('../.tmp/bench/counts/run.js'),
+  'shared-writes': () => import('../.tmp/bench/shared-writes/run.js'),
   latest: () => import('./latest.mjs'),
   entries: () => import('./entries.mjs'),
   fleet: () => import('./fleet.mjs'),
@@ -23,7 +24,7 @@ const BENCHMARKS = {
 const ONLY_FOR = {
   engine: ['overhead'],
   rounds: ['unleash', 'unleash-cost', 'relief', 'primary', 'overhead', 'proxy'],
-  only: ['unleash', 'relief', 'primary', 'outage', 'overhead', 'counts', 'fleet', 'clients'],
+  only: ['unleash', 'relief', 'primary', 'outage', 'overhead', 'counts', 'shared-writes', 'fleet', 'clients'],
   rate: ['unleash', 'unleash-cost', 'relief', 'primary', 'outage'],
   baseline: ['unleash', 'unleash-cost', 'overhead', 'counts'],
   functions: ['counts'],
@@ -44,6 +45,7 @@ Benchmarks:
   overhead      The CPU that Tidemark takes in Node, relative to the driver's own pool (on Linux)
   counts        Tidemark's functions, calls and allocated bytes per operation. It needs no quiet machine
   latest        The replicas' share of reads with the guarantee latest, under steady writes (on Linux)
+  shared-writes The replicas' share of reads if other users must see each write, also when Redis or the primary fails
   entries       The primary's CPU for the entries of commit wait, by its number of connections (on Linux)
   fleet         The primary's CPU for the polls and checks of each active process (on Linux)
   catalog       What the checks of the catalog cost the primary with many schemas (on Linux)
@@ -55,7 +57,8 @@ Options:
       --engine E   overhead only: postgres or mysql. Default postgres
       --rounds N   unleash, unleash-cost, relief, primary, overhead, proxy: how often each variant is measured
                    By default, unleash-cost runs as many rounds as fit into about six minutes
-      --only TEXT  unleash, relief, primary, outage, overhead, counts, fleet, clients: just the rows whose names contain TEXT; may be repeated
+      --only TEXT  unleash, relief, primary, outage, overhead, counts, shared-writes, fleet, clients:
+                   just the rows whose names contain TEXT; may be repeated
       --rate N     unleash, unleash-cost, relief, primary, outage: pages a second. Lower it if a time is given as 'saturated'
       --functions  counts only: also list the calls of each function, with its source file
       --json       Print one JSON object. The tables then go to the standard error
