@@ -4,6 +4,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { openProxy, type RunningProxy } from '../../src/proxy/open-proxy.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { PATIENCE_MS } from '../support/patience.js'
+import { whilePaused } from '../support/replicas.js'
 import { proxyOf } from './fixtures.js'
 import { keepFlushing } from './flushing.js'
 import { RawClient } from './raw-client.js'
@@ -90,3 +91,22 @@ test('a cursor that only reads still pins its transaction', async () => {
   expect(await client.read('table countries')).toBe('Chile from the primary')
   expect(await client.value('fetch all from c')).toBe('Chile')
 })
+
+test.each([[held('table countries')], [inTransaction('table countries')]])(
+  'the reads of a request do not go back behind its cursor, but the next request is free: %j',
+  async statements => {
+    const client = await RawClient.open(proxy.url)
+    const readVisit = () => client.read('select count(*) from visits where n = 3')
+    const readInNewRequest = () => client.value("set tidemark.token = 'none'").then(readVisit)
+    await cluster.query('primary', 'delete from visits')
+    await cluster.caughtUp()
+    await expect.poll(readInNewRequest).toBe('0 from the replica')
+
+    await whilePaused(cluster, async () => {
+      await cluster.query('primary', 'insert into visits values (3)')
+      await expect.poll(() => effectsOf(client, statements)).toEqual(AS_READ)
+      expect(await readVisit()).toBe('1 from the primary')
+      await expect.poll(readInNewRequest).toBe('0 from the replica')
+    })
+  },
+)

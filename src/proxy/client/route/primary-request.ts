@@ -51,6 +51,7 @@ class PrimaryRequest {
   #pins: boolean
   /** Whether the client may see data that the replicas do not have yet. */
   #showsData = false
+  #hasPlainCursor = false
 
   constructor(request: Request, why: Fallback, client: Client, primary: ServerConnection) {
     this.#request = request
@@ -78,6 +79,7 @@ class PrimaryRequest {
     }
 
     if (this.#showsData) bookmarks.expectPrimary(why.reason, why.isCounted === true)
+    if (this.#showsData && this.#hasPlainCursor) bookmarks.expectCursor()
     if (this.#pins) transaction.leave()
   }
 
@@ -121,6 +123,7 @@ class PrimaryRequest {
     this.#showsData ||= takesSnapshot && !onlyChangesSession && !readsNoTable(classified)
 
     const query = declaresCursor ? plainCursorQuery(text, this.#client) : undefined
+    this.#hasPlainCursor ||= query !== undefined
     const sent = { path: 'proxy', pins: query === undefined ? pins : pinsTransaction(query) } as const
     const { recordsPosition, isHeld, countsWrite } = consequencesOf(query ?? classified, sent)
     if (recordsPosition && !isHeld) step.write = 'skips-wait'

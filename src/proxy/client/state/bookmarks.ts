@@ -58,6 +58,14 @@ export class Bookmarks {
     this.#boundByPrimary ??= requestBookmarkOf(this.#client.tokens.session, undefined, reason)
   }
 
+  /**
+   * The statement of {@link expectPrimary} is a cursor that only reads. Its client gets no position, and has not asked for the
+   * primary. So it binds the HTTP request, which may go on to load the rows that the cursor's rows refer to.
+   */
+  expectCursor(): void {
+    this.#boundByPrimary ??= requestBookmarkOf(this.#client.tokens.session)
+  }
+
   /** The primary has sent ReadyForQuery. A transaction that is pinned there counts until its end, which may be a commit. */
   onReady(): void {
     if (this.#onPrimary === undefined) return
