@@ -39,6 +39,7 @@ FALLBACK = "unknown-fallback"  # Makes the middleware of 0.5.0 ask the primary.
 OVERFLOW = "unknown-overflow"  # Stands for the tokens that a burst left out.
 NO_TOKEN = re.compile(r"unknown-|AQ[E-H].{5}A{8}")  # These two, and the fallback of the Node middleware.
 LOST = "unknown-connection"  # Stands for the writes of a connection whose token could not be collected.
+IN_TRANSACTION = 2  # PQTRANS_INTRANS of libpq.
 
 issued = {}
 issued_lock = threading.Lock()
@@ -217,11 +218,34 @@ class RequestTokens:
             self.leave()
             close()
 
-        with overriding(db, create_cursor=create_cursor_with_tokens, close=close_without_tokens, tidemark_tokens=self):
+        with overriding(db, create_cursor=create_cursor_with_tokens, close=close_without_tokens, tidemark_tokens=self,
+                        **self.hooks_for_driver()):
             try:
                 yield
             finally:
                 self.leave()
+
+    def hooks_for_driver(self):
+        """Code that writes directly on `connection.connection` has called ensure_connection(), or is within atomic()."""
+        db = self.db
+        ensure_connection, commit = db.ensure_connection, db.commit
+
+        def ensure_connection_with_tokens():
+            ensure_connection()
+            if self.driver is not db.connection:
+                self.give()
+
+        def commit_with_tokens():
+            if db.connection not in (None, self.driver) and db.connection.info.transaction_status == IN_TRANSACTION:
+                self.give()
+            commit()
+
+        # Django calls ensure_connection() in these methods, also for a transaction that stays empty.
+        def without_tokens(method):
+            return overriding(db, ensure_connection=ensure_connection)(method)
+
+        return dict(ensure_connection=ensure_connection_with_tokens, commit=commit_with_tokens,
+                    get_autocommit=without_tokens(db.get_autocommit), set_autocommit=without_tokens(db.set_autocommit))
 
     def give(self):
         self.leave()

@@ -151,6 +151,8 @@ class TidemarkTokens
     ensure
       outer ? RUNNING[self.class.owner] = outer : RUNNING.delete(self.class.owner)
       leave(@db)
+      # Despite its name, permanent_lease? is true unless the application has leased the connection.
+      @pool.release_connection if @is_kept && @pool.permanent_lease?
     end
 
     # Call it before each statement.
@@ -161,9 +163,10 @@ class TidemarkTokens
       pause { @token ? set(db, ['none', @token, *(LOST if @is_lost)]) : set_first(db) }
       @db = db
       @driver = db.tidemark_driver
-      # Rails 7.2 would release the connection after each query. Reads stay in order only on one connection.
-      @pool.lease_connection if @pool.respond_to?(:lease_connection)
     end
+
+    # Rails 7.2 would release the connection after each query. Reads stay in order only on one connection.
+    def keep(db) = db && db.equal?(@db) && (@is_kept = true)
 
     # Call it before a connection goes to its next user, who must not inherit the tokens.
     def leave(db) = collect(db) { db.disconnect! }
@@ -265,8 +268,14 @@ class TidemarkTokens
     def reset! = RequestTokens.current ? RequestTokens.current.renew(self) { super } : super
   end
 
-  # The callback for :checkin holds the pool's lock, so a query in it would stop all other threads.
   module Pool
+    # Only with_connection passes a lease, and only since Rails 7.2.
+    def release_connection(*args)
+      is_automatic = args.any? && respond_to?(:permanent_lease?)
+      super unless is_automatic && RequestTokens.current&.keep(active_connection?)
+    end
+
+    # The callback for :checkin holds the pool's lock, so a query in it would stop all other threads.
     def checkin(db)
       RequestTokens.current&.leave(db)
       super

@@ -413,6 +413,8 @@ for (const framework of FRAMEWORKS) {
     test.for([
       'transaction,read',
       'copy,read',
+      'raw',
+      'raw_transaction',
       'read,release,write,read',
       'write,release,read',
       'write,release',
@@ -456,6 +458,11 @@ for (const framework of FRAMEWORKS) {
     )
 
     if (framework.name === 'Django') {
+      test('an empty transaction, as of a probe with ATOMIC_REQUESTS, sends no statement', async ({ skip }) => {
+        const [app] = await appsOr(skip)
+        expect(await (await fetch(`${app}/steps/0?do=empty_transaction`)).text()).toBe('0')
+      })
+
       test('a form with a choice field stays public, and its visitor gets no token', async ({ skip }) => {
         const [app] = await appsOr(skip)
         const visitForm = async () => {
@@ -464,6 +471,16 @@ for (const framework of FRAMEWORKS) {
           return [page.headers.get('cache-control'), ...tokensOf(page)]
         }
         await expect.poll(visitForm).toEqual(['max-age=60, public'])
+      })
+    }
+
+    if (framework.name === 'Rails') {
+      test('a streamed body holds a connection only if Rails itself would keep it', async ({ skip }) => {
+        const [app] = await appsOr(skip)
+        const page = await fetch(`${app}/holds`)
+        // Before 7.2, Rails keeps every connection until the body has ended.
+        expect(await page.text()).toBe(page.headers.get('releases') === 'true' ? 'held, free' : 'held, held')
+        expect(await (await fetch(`${app}/holds?lease`)).text()).toBe('held, held')
       })
     }
 

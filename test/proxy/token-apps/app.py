@@ -86,11 +86,24 @@ def steps(request, id):
         with connection.cursor() as cursor, cursor.copy("COPY notes FROM STDIN") as rows:
             rows.write_row([id])
 
+    def raw():
+        connection.ensure_connection()
+        connection.connection.execute("INSERT INTO notes VALUES (%s)", [id])
+
+    def empty_transaction():
+        statements = []
+        with connection.execute_wrapper(lambda run, *args: statements.append(args) or run(*args)), transaction.atomic():
+            pass
+        found.append(len(statements))
+
     actions = {
         "read": lambda: found.append(Note.objects.filter(id=id).count()),
         "write": lambda: Note.objects.create(id=id),
         "transaction": transaction.atomic(lambda: Note.objects.create(id=id)),
         "copy": copy,
+        "raw": raw,
+        "raw_transaction": transaction.atomic(lambda: connection.connection.execute("INSERT INTO notes VALUES (%s)", [id])),
+        "empty_transaction": empty_transaction,
         "latest": lambda: read_latest(True),
         "release": lambda: connection.close(),
         "reconnect": lambda: (connection.close(), connection.connect()),

@@ -19,6 +19,7 @@ App.routes.draw do
   match 'notes/:id', to: 'notes#show', via: :all
   match 'steps/:id', to: 'steps#run', via: :all
   get 'probe', to: 'steps#probe'
+  get 'holds', to: 'steps#holds'
 end
 
 class Note < ActiveRecord::Base; end
@@ -63,6 +64,17 @@ class StepsController < ActionController::API
     render plain: 'alive'
   end
 
+  # Tells whether the request has a connection after a query, and while its body is streamed.
+  def holds
+    Note.count
+    Note.connection if params.key?(:lease)
+    is_held = -> { Note.connection_pool.active_connection? ? 'held' : 'free' }
+    after_query = is_held.call
+    headers['Last-Modified'] = Time.now.httpdate
+    headers['Releases'] = Note.respond_to?(:lease_connection).to_s
+    self.response_body = Enumerator.new { |body| body << "#{after_query}, #{is_held.call}" }
+  end
+
   private
 
   def do_read = @found << Note.uncached { Note.where(id: params[:id]).count }
@@ -75,6 +87,10 @@ class StepsController < ActionController::API
     driver = Note.connection.raw_connection
     driver.copy_data('COPY notes FROM STDIN') { driver.put_copy_data("#{params[:id]}\n") }
   end
+
+  def do_raw = Note.connection.raw_connection.exec("INSERT INTO notes VALUES (#{params[:id].to_i})")
+
+  def do_raw_transaction = Note.transaction { do_raw }
 
   def do_latest = TidemarkTokens.read_latest(true)
 
