@@ -18,7 +18,7 @@ export const TOKEN_KIND_MUTANTS: readonly SourceMutant[] = [
     ],
     [
       'job-renews-applied-floor',
-      'this.#context.isAppliedByAll?.(floor)',
+      'this.#context.isAppliedByAll?.(floor, timed.before)',
       'false',
       afterLogout("a job's token needs no primary once the replicas have the floor"),
     ],

@@ -285,6 +285,41 @@ test("a replica that is down does not keep a job's token on the primary", async 
   expect(job.lastOutcome).toMatchObject({ node: 'b', guarantee: 'read-your-writes' })
 })
 
+describe("behind a balanced address, a job's token", () => {
+  async function afterRedirect() {
+    const shop = await newShop({ nodes: [{ id: 'a' }, { id: 'readers', balanced: true }], statementTimeoutMs: 600_000 })
+    const worker = await shop.startProcess('worker')
+    await shop.submit(findOrder)
+    await shop.page()
+
+    async function runJob() {
+      const { session, run } = shop.open('GET')
+      const job = worker.session(session.token())
+      await run(() => findOrder(job))
+      return job.lastOutcome
+    }
+    return { ...shop, runJob }
+  }
+
+  test('needs no primary once the replicas have had the floor for a while', async () => {
+    const { cluster, pass, placeOrder, runJob } = await afterRedirect()
+    cluster.resumeReplay('b')
+    await pass(10_000)
+    await placeOrder('paid')
+
+    expect(await runJob()).toMatchObject({ node: 'readers', guarantee: 'read-your-writes' })
+  })
+
+  test('leaves a silent primary while they lack it', async () => {
+    const { cluster, pass, runJob } = await afterRedirect()
+    await pass(10_000)
+    cluster.freeze('a')
+    await pass(10_000)
+
+    expect(await runJob()).toMatchObject({ node: 'readers', guarantee: 'eventual' })
+  })
+})
+
 test("a client of one user keeps another device's write in its token, for routes that name no user", async () => {
   const shop = await newShop({ store: memoryTokenStore() }, { user: 'ann' })
   await shop.page()

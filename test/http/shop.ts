@@ -17,6 +17,7 @@ export const findOrder: Work = session => session.read(['order'])
 
 export async function newShop(config: Partial<SimulatedDatabaseConfig> = {}, client: VisitorOptions = {}) {
   const { cluster, simulation, during, pass } = simulatedWorld(simulation => new SimulatedCluster(simulation))
+  cluster.balance('readers', ['b'])
   const visitor = new Visitor(client)
   const db = await startProcess('web')
 

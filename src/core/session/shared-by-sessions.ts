@@ -34,8 +34,8 @@ export interface SharedBySessions<S> {
   latestPosition?(): Promise<Position | undefined>
   /** @internal Whether the primary is known to answer. An idle process does not know. Default true. */
   hasPrimary?(): boolean
-  /** @internal Whether every replica that can serve reads is known to have applied `position`. Default false. */
-  isAppliedByAll?(position: Position): boolean
+  /** @internal Whether every replica that can serve reads has `floor`, which stands for the time `before`. Default false. */
+  isAppliedByAll?(floor: Position, before: number): boolean
   /** @internal See `PrimarySamples.after`. Default: no position is known. */
   readonly positionAfter?: PositionAfter | undefined
   /**
