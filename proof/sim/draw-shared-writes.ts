@@ -4,9 +4,8 @@ import { drawStoreCuts } from './draw-store-cuts.js'
 import { REPLICA_FIRST } from './final-reads.js'
 import { Random } from './random.js'
 import type { Fault, Schedule, SharedReadStep, SharedWriteStep, Step, World } from './schedule.js'
+import { MATES } from './shared-write-log.js'
 
-/** Users who only read. Each key is also the name of an object. */
-export const MATES = ['mate-1', 'mate-2']
 /** The part of the operations that are ordinary requests. */
 const REQUESTS = 0.4
 /** After the ordinary steps, the store is trusted again for long enough that its positions decide the reads. */

@@ -32,7 +32,7 @@ import { isNumbered, timelineOf as numberedTimelineOf, ReusedNumbers } from './r
 import { MAX_WAITING, type Newest, READERS, RouterProcess } from './router-process.js'
 import type { Death, DevicePlan, Schedule, World } from './schedule.js'
 import { Tally } from './seed-report.js'
-import { SharedWriteLog } from './shared-writes.js'
+import { SharedWriteLog } from './shared-write-log.js'
 import { SilentLosses } from './silent-losses.js'
 import type { ResponseHeaders } from './token-carrier.js'
 import type { Term } from './truth.js'
