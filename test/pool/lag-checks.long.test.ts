@@ -50,6 +50,15 @@ describeEachEngine(
       expect(await Promise.all(Array.from({ length: 8 }, () => check(db)))).toContain('primary')
     })
 
+    test('returns to the replica once the address no longer leads to the primary', async () => {
+      const address = await addressOf('primary')
+      const db = await open([{ url: address.url, balanced: true }])
+      expect(await check(db)).toBe('primary')
+
+      address.node = REPLICA
+      await expect.poll(() => check(db)).toBe(REPLICA)
+    })
+
     test('prefers a replica to the primary', async () => {
       const { url } = await addressOf('primary')
       const db = await open([{ url, balanced: true }, servers.cluster.url(REPLICA)])

@@ -305,7 +305,7 @@ export class Connections {
       this.#checkAndHandOut(connection, request)
     } else if (reuse.isCurrent(tag)) {
       request.callback(undefined, this.#lease(connection, tag))
-    } else if (reuse.leadsToEarlierServer(tag) || reuse.isExpired(tag)) {
+    } else if (reuse.leadsToEarlierServer(tag) || reuse.missesReplica(tag) || reuse.isExpired(tag)) {
       connection.release(true)
       this.#acquire(request)
     } else if (reuse.needsReset(tag)) {

@@ -67,4 +67,12 @@ export class ReuseRules {
   leadsToEarlierServer({ identity, role }: Tag): boolean {
     return this.#node.conflictsWith(identity.incarnation, role)
   }
+
+  /**
+   * Whether a connection through a balanced address leads to the primary, although the address has since led to a replica. Such
+   * a connection is closed too. Its check would make the address count as the primary again, and lag checks would keep it open.
+   */
+  missesReplica({ role }: Tag): boolean {
+    return this.#node.balanced && role === 'primary' && this.#node.role === 'replica'
+  }
 }
