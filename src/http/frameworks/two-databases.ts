@@ -4,6 +4,7 @@
  */
 import { isTokenless } from '../../core/token/history.js'
 import type { Exchange, HttpDatabase } from '../exchange.js'
+import { addPeer } from '../response/peer-sessions.js'
 
 export interface Mounted {
   /** The databases of the SQL engines can compare their servers. */
@@ -37,6 +38,7 @@ export function passWrites(from: Mounted, to: Mounted): void {
     if (getsTokens(to, from)) to.exchange.session.clientTokens.includeWritesOf(session.causal)
   }
 
+  addPeer(session, { session: to.exchange.session, sharesTokens: () => getsTokens(to, from) })
   session.onWrite(pass)
   // A middleware between the two mounts may have written.
   if (session.lastWrite !== undefined || session.causal.isInDoubt) pass()
