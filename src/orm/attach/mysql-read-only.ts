@@ -18,6 +18,17 @@ export const READ_ONLY_MODE: ReadOnlyMode = {
     return rows.some(({ Value }) => Value === 'ON')
   },
 
+  async withoutSetUp(lease: PooledLease, work) {
+    if (!lease.checked.canReset) return undefined
+
+    try {
+      await new Promise<void>((resolve, reject) => lease.connection.reset(error => (error ? reject(error) : resolve())))
+      return await work()
+    } finally {
+      await lease.reset({ restoresDatabase: true })
+    }
+  },
+
   async impose(lease: PooledLease) {
     // The release of a guarded connection makes it writable, which would undo the writer's own setting.
     if (!lease.checked.isReadOnly) await lease.guard()

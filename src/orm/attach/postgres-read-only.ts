@@ -1,5 +1,6 @@
 /** Read-only connections on PostgreSQL: see `reader-pools.ts`. Behind a pooler, a lasting SET could reach the writer's statements. */
 import type { PooledLease } from '../../engines/postgres/connections/application/lease.js'
+import { resetDirect } from '../../engines/postgres/connections/application/reset-connection.js'
 import { sendAndWait } from '../../engines/postgres/driver/driver.js'
 import { OWN_TYPES } from '../../engines/postgres/server/own-types.js'
 import type { Connection, ReadOnlyMode } from './orm-engine.js'
@@ -22,6 +23,17 @@ export const READ_ONLY_MODE: ReadOnlyMode = {
       return await isReadOnly(lease)
     } finally {
       if (isPooled) await send(lease, 'ROLLBACK')
+    }
+  },
+
+  async withoutSetUp(lease: PooledLease, work) {
+    if (!lease.canSetUpAgain) return undefined
+
+    try {
+      await resetDirect(lease.connection, lease.tag)
+      return await work()
+    } finally {
+      await lease.setUpAgain()
     }
   },
 

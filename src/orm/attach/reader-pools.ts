@@ -96,12 +96,19 @@ export class ReaderPools {
   }
 
   /**
+   * A hook may fail only because the writer has the same one, as with PREPARE. So it gets a second attempt, on a reset connection.
+   *
    * A plain pool could not write after a failed hook either. The failure itself is not passed on, because the connection may be for
    * a read that a replica would have served.
    */
   async #tryHooks(lease: Lease): Promise<boolean> {
     const hooks = this.#hooks
-    const isReadOnly = await this.#engine.readOnly.isSetBy(connection => this.#setUp(connection), lease).catch(() => undefined)
+    const { readOnly } = this.#engine
+    const attempt = () => readOnly.isSetBy(connection => this.#setUp(connection), lease)
+
+    const isReadOnly = await attempt()
+      .catch(() => readOnly.withoutSetUp(lease, attempt))
+      .catch(() => undefined)
     if (isReadOnly !== undefined) this.#tried = { hooks, isReadOnly }
     return isReadOnly ?? true
   }

@@ -18,7 +18,7 @@ type Row = Record<string, unknown>
 export interface Connection {
   readonly port?: number
   readonly config?: { readonly port: number }
-  query(text: string, done: () => void): unknown
+  query(text: string, done: (error?: unknown) => void): unknown
 }
 
 export interface InstanceConfig {

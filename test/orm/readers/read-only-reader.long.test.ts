@@ -13,6 +13,8 @@ const PURGE = {
   postgres: 'CREATE FUNCTION purge_notes() RETURNS int LANGUAGE sql AS $$ DELETE FROM notes; SELECT 1 $$',
   mysql: 'CREATE FUNCTION purge_notes() RETURNS int DETERMINISTIC BEGIN DELETE FROM notes; RETURN 1; END',
 }
+/** Each fails the second time in one session. */
+const ONLY_ONCE = { postgres: 'PREPARE once AS SELECT 1', mysql: 'CREATE TEMPORARY TABLE once (id int)' }
 const READ_ONLY = /read.only/i
 
 const sending = (sql: string) => (connection: Connection) => new Promise<void>(done => connection.query(sql, () => done()))
@@ -33,9 +35,9 @@ describeRule('a read-only reader with replication', { schema: engine => [PURGE[e
 
   describe.each(['Sequelize', 'TypeORM'] as const)('in %s', name => {
     /** The writer has one connection, so it soon gets one that the reader has used. */
-    async function attached(ofReader: Partial<InstanceConfig>, more: object = {}) {
+    async function attached(ofReader: Partial<InstanceConfig>, more: object = {}, ofWriter: Partial<InstanceConfig> = {}) {
       const login = loginAt('primary')
-      const writer = await ORMS[name]({ engine, login, max: 1 })
+      const writer = await ORMS[name]({ engine, login, max: 1, ...ofWriter })
       const reader = await ORMS[name]({ engine, login, replicas: [loginAt(REPLICA)], ...ofReader })
       onTestFinished(async () => void (await Promise.all([writer.close(), reader.close()])))
 
@@ -89,6 +91,28 @@ describeRule('a read-only reader with replication', { schema: engine => [PURGE[e
       const afterFirst = countOnPrimary()
       for (let n = 0; n < 3; n++) await inSession(db, () => reader.save(newId()))
       expect([afterFirst > 0, countOnPrimary()]).toEqual([true, afterFirst])
+    })
+
+    describe.each(kind === 'PgBouncer' ? [] : [ONLY_ONCE[engine]])('if it shares the hook "%s" with the writer', sql => {
+      const onConnection = (connection: Connection) =>
+        new Promise<void>((resolve, reject) => connection.query(sql, error => (error ? reject(error) : resolve())))
+      // A listener of mysql2 cannot fail.
+      const shared = name === 'TypeORM' && engine === 'mysql' ? { onConnection: sending(sql) } : { onConnection }
+
+      test('it writes', async () => {
+        const { db, reader } = await attached(shared, {}, shared)
+
+        const id = newId()
+        expect(await inSession(db, () => reader.save(id).then(() => reader.has(id)))).toBe(true)
+      })
+
+      test('a later step of its own hook still makes it read-only', async () => {
+        const both = (connection: Connection) => shared.onConnection(connection).then(() => byHook.onConnection(connection))
+        const { db, writer, reader } = await attached({ onConnection: both }, {}, shared)
+
+        await expect(inSession(db, () => reader.query('DELETE FROM notes'))).rejects.toThrow(READ_ONLY)
+        await inSession(db, () => writer.save(newId()))
+      })
     })
 
     test('a hook that makes only the replicas read-only does not stop its writes', async () => {

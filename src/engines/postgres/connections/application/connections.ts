@@ -373,6 +373,15 @@ export class Connections {
     })
   }
 
+  get canSetUpAgain(): boolean {
+    return this.#setUps.canRepeat
+  }
+
+  /** See {@link Resets.setUpAgain}. */
+  setUpAgain(lease: PooledLease): Promise<void> {
+    return this.#resets.setUpAgain(lease)
+  }
+
   /** The time limit of {@link close} starts now. */
   announceClose(): void {
     this.#announcedAt = this.#clock.now()

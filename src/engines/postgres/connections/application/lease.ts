@@ -87,7 +87,9 @@ export interface Tag {
 
 /** The connections of one server, to which a lease belongs. */
 interface Home {
+  readonly canSetUpAgain: boolean
   check(connection: Connection): Promise<Tag>
+  setUpAgain(lease: PooledLease): Promise<void>
   release(lease: PooledLease, discard: boolean): void
 }
 
@@ -134,6 +136,13 @@ export class PooledLease implements Lease {
   }
   renew(): Promise<unknown> {
     return this.#home.check(this.connection)
+  }
+  get canSetUpAgain(): boolean {
+    return this.pooler === undefined && this.#home.canSetUpAgain
+  }
+  /** Makes the connection what a new one would be. If it rejects, the connection is cut. */
+  setUpAgain(): Promise<void> {
+    return this.#home.setUpAgain(this)
   }
   uses(state: StateUse): void {
     const { tag } = this

@@ -73,6 +73,14 @@ export class Resets {
     this.#running.add(reset)
   }
 
+  /** Resets a connection that stays with its user, and repeats the application's set-up. If that fails, it is cut. */
+  async setUpAgain(lease: PooledLease): Promise<void> {
+    if (await this.#renew(lease, false).catch(() => false)) return
+
+    destroy(lease.connection)
+    throw new Error('the connection could not be set up again')
+  }
+
   /** Calls `goOn` once: when a reset has ended, when that takes too long, or at {@link endWait}. */
   wait(goOn: () => void): void {
     this.endWait()
