@@ -84,6 +84,34 @@ test.each([[held('table countries')], [inTransaction('table countries')]])(
   },
 )
 
+const HIDE = 'create temp view countries as select visit()'
+
+test.each([
+  [[HIDE], held('table countries')],
+  [[HIDE], inTransaction('table countries')],
+  [[HIDE, 'table countries'], held('table countries')],
+  [[HIDE], ['begin', 'listen news', 'declare c cursor for table countries', 'fetch all from c', 'commit']],
+  [[`do $$ begin execute '${HIDE}'; end $$`], held('table countries')],
+  [['set search_path = pg_temp, public', 'create view countries as select visit()'], held('table countries')],
+])('a cursor counts as a write while a temporary view may hide its table: %j, %j', async (setup, statements) => {
+  const client = await RawClient.open(proxy.url)
+  const run = () => effectsOf(client, statements)
+  await expect.poll(() => effectsOf(client, held('table countries'))).toEqual(AS_READ)
+
+  for (const text of setup) await client.value(text)
+  expect([await run(), await run()]).toEqual([AS_WRITE, AS_WRITE])
+
+  await client.value('drop view pg_temp.countries')
+  await expect.poll(() => effectsOf(client, held('table countries'))).toEqual(AS_READ)
+})
+
+test('a cursor counts as a read after code that has created no temporary object', async () => {
+  const client = await RawClient.open(proxy.url)
+  const afterCode = () =>
+    client.value("do $$ begin execute 'select 1'; end $$").then(() => effectsOf(client, held('table countries')))
+  await expect.poll(afterCode).toEqual(AS_READ)
+})
+
 test('a cursor that only reads still pins its transaction', async () => {
   const client = await RawClient.open(proxy.url)
   await expect.poll(() => client.read('table countries')).toBe('Chile from the replica')

@@ -7,7 +7,7 @@ import { FRONT } from '../../wire/index.js'
 import type { Client } from '../state/client.js'
 import { meansTheSame } from '../state/prepared-statements.js'
 import type { Request } from '../state/request-reader.js'
-import { plainCursorQuery } from './plain-cursor.js'
+import { awaitsSettings, plainCursorQuery } from './plain-cursor.js'
 import { mayPrepareAway, onlyPrepares } from './preparation.js'
 import { readsAsWrite } from './read-scope.js'
 
@@ -117,9 +117,11 @@ function checkSteps(request: Request, prepares: boolean, client: Client): Destin
   return names.length === 0 ? TO_REPLICA : { kind: 'replica', settings: names }
 }
 
-/** After an idle time, a cursor waits for the check of the catalog as its query would. Otherwise its client would get a token. */
+/** A cursor waits for the checks of the catalog and of the session as its query would. Otherwise its client would get a token. */
 function awaitsCheck(shape: Shape, { statement }: Classified, client: Client): boolean {
-  return statement.declaresCursor && plainCursorQuery(shape.statements[0], client)?.wasPlain === true
+  if (!statement.declaresCursor) return false
+  const [text] = shape.statements
+  return plainCursorQuery(text, client)?.wasPlain === true || awaitsSettings(text, client)
 }
 
 function settingsReadBy({ readsSettings }: Classified, { state }: Client): Iterable<string> {

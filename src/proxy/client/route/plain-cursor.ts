@@ -4,6 +4,9 @@
  *
  * A cursor runs nothing except its query, whether at a FETCH or, WITH HOLD, at the commit. So the query is classified by
  * itself. The classification of the whole DECLARE cannot tell, because it takes the cursor for state that code has left.
+ *
+ * The classification does not hold for a session with a temporary object, which may hide a table behind a view that writes.
+ * Such a session's cursors count as writes, as its reads stay on the primary (`SessionState.mayHaveTemporary`).
  */
 import type { Classified } from '../../../engines/postgres/statement/classified.js'
 import type { Client } from '../state/client.js'
@@ -16,6 +19,12 @@ const DECLARE = new RegExp(`^\\s*declare\\b\\s*(?:${NAME})${OPTIONS}cursor\\s+(?
 export function cursorQueryOf(statement = ''): string | undefined {
   const start = DECLARE.exec(statement)
   return start === null ? undefined : statement.slice(start[0].length)
+}
+
+/** Whether the session must be asked for its temporary objects first, as it is before a read on a replica. */
+export function awaitsSettings(statement: string | undefined, client: Client): boolean {
+  const { state } = client
+  return state.mayHaveTemporary && state.settings === undefined && plainCursorQuery(statement, client) !== undefined
 }
 
 /** The classification of a cursor's query, unless that may lock, write or reach the application's code. */

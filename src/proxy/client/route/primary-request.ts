@@ -87,6 +87,7 @@ class PrimaryRequest {
   #noteStep(step: WireStep, shape: Shape): void {
     const { context, state } = this.#client
     state.noteText(shape)
+    if (shape.text === undefined || this.#why.writes) state.suspectTemporary()
     this.#pins ||= shape.pins
 
     let writes = shape.writes || this.#why.writes === true
@@ -122,12 +123,13 @@ class PrimaryRequest {
     this.#pins ||= pins
     this.#showsData ||= takesSnapshot && !onlyChangesSession && !readsNoTable(classified)
 
-    const query = declaresCursor ? plainCursorQuery(text, this.#client) : undefined
+    const query = declaresCursor && !state.mayHaveTemporary ? plainCursorQuery(text, this.#client) : undefined
     this.#hasPlainCursor ||= query !== undefined
     const sent = { path: 'proxy', pins: query === undefined ? pins : pinsTransaction(query) } as const
     const { recordsPosition, isHeld, countsWrite } = consequencesOf(query ?? classified, sent)
     if (recordsPosition && !isHeld) step.write = 'skips-wait'
     step.countsAsWrite ||= countsWrite
+    if (isHeld && mayCreateTemporary(classified)) state.suspectTemporary()
 
     if (countsAsRead(classified)) {
       this.#warnOfLostOffload(classified)
@@ -165,6 +167,11 @@ class PrimaryRequest {
     const report = this.#primary.isInMessage ? undefined : tokens.report()
     if (report !== undefined) output.write(report)
   }
+}
+
+/** With `pg_temp` first in the search path, any CREATE makes a temporary object. */
+function mayCreateTemporary({ statement, leaves, isPending }: Classified): boolean {
+  return leaves === 'anything' || isPending === true || statement.changesCatalog
 }
 
 export function countsAsRead({ statement }: Classified): boolean {

@@ -27,7 +27,7 @@ import type { Request } from '../state/request-reader.js'
 import { answerTo, leadingStatement, type Result, runLocally } from './local-answer.js'
 import { mayMissLostWrite, warnOfLostWrite } from './lost-writes.js'
 import { because, chooseDestination, type Destination, type Obstacle, type Pending, type ToReplica } from './obstacle.js'
-import { cursorQueryOf } from './plain-cursor.js'
+import { awaitsSettings, cursorQueryOf } from './plain-cursor.js'
 import { onlyCloses, onlyPrepares, preparingSteps, withSync } from './preparation.js'
 import { type Fallback, noteOnPrimary, startsStatement } from './primary-request.js'
 import { requestedGuarantee } from './read-scope.js'
@@ -340,6 +340,7 @@ export class Router {
       const text = cursorQueryOf(shape?.statements[0]) ?? shape?.text
       const limitMs = () => (state.classify(text).standby ? CHECK_WAIT_MS : 0)
       await state.catalog.classifier.ready(text, () => context.waitForCatalog, limitMs)
+      if (awaitsSettings(shape?.statements[0], this.#client)) await state.loadSettings(primary)
     }
 
     let found = chooseDestination(request, this.#client)

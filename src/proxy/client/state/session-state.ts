@@ -72,6 +72,7 @@ export class SessionState {
   #preparesQuery = true
   #hasWritten = false
   #changesCatalog = false
+  #mayHaveTemporary = false
 
   constructor(context: Context, catalog: DatabaseCatalog) {
     this.#context = context
@@ -104,6 +105,17 @@ export class SessionState {
   get hasUnlisted(): boolean {
     this.#review()
     return this.#unlisted !== 'nothing' || this.#suspects.size > 0
+  }
+
+  /** Whether the session had a temporary object when it was last asked, or may have created one since. */
+  get mayHaveTemporary(): boolean {
+    return this.#mayHaveTemporary
+  }
+
+  /** Call it for a write that may create a temporary object. The next {@link loadSettings} outside a transaction tells. */
+  suspectTemporary(): void {
+    this.#mayHaveTemporary = true
+    this.#expire()
   }
 
   /** By the search path as it was last known. Only `standby` depends on that: what a statement leaves holds for any path. */
@@ -278,6 +290,8 @@ export class SessionState {
     const before = this.#session?.values
     if (before !== undefined && OTHER_DIALECT.some(name => before.get(name) !== settings.values.get(name))) this.dialect++
     this.#local = isLocal ? settings : undefined
+    // A rollback may bring back what the transaction has dropped.
+    this.#mayHaveTemporary = settings.hasTemporary || (isLocal && this.#mayHaveTemporary)
     if (isLocal) return
     this.#session = settings
     this.#isSessionStale = this.#isChanged = false
