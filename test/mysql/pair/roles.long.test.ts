@@ -5,6 +5,7 @@ import { until } from '../../support/database.js'
 import { describeEachFlavor, MYSQL_START_MS } from '../../support/mysql-flavors.js'
 import { nodeOf, open, runAll, scalar, untilPrimary } from '../open-database.js'
 import { statusOf } from '../status-of.js'
+import { untilPolled } from '../until-polled.js'
 import { A, B, MODEST_USER, READ, Servers, THIRD, USER, WRITE } from './servers.js'
 
 let servers: Servers
@@ -17,19 +18,6 @@ const opened = async (config?: TidemarkConfig, user = USER) => (await open(serve
 function openedWithNodes(): Promise<Tidemark> {
   const nodes = servers.cluster.nodes.map(node => nodeOf(servers.cluster, node, USER))
   return opened({ primary: undefined, replicas: undefined, nodes })
-}
-
-/** Waits until the process has judged every server that answers by its present state. Facts are cached for 250 ms. */
-async function untilPolled(db: Tidemark): Promise<void> {
-  const since = performance.now() + 300
-  for (let round = 0; round < 2; round++) {
-    const after = Math.max(since, performance.now())
-    const isPolled = async () => {
-      await db.wake()
-      return db.partsForAdapter().core.cluster.nodes.every(({ reachable, observedAt }) => !reachable || observedAt > after)
-    }
-    await until(isPolled, 'every server was polled again')
-  }
 }
 
 /** The server that takes a write of the process, or `'none'`. */
@@ -226,5 +214,35 @@ describeEachFlavor('a writable server that replicates', flavor => {
 
     await servers.cluster.query(B, 'STOP REPLICA')
     for (const each of [db, await opened()]) expect(await writerOf(each)).toBe(B)
+  })
+})
+
+describeEachFlavor('a primary in maintenance, with a stopped channel to its writable follower', flavor => {
+  beforeAll(async () => {
+    servers = await Servers.start(flavor, 1)
+    await servers.pair()
+    await servers.cluster.query(B, 'STOP REPLICA')
+    await servers.switchOver(A, B)
+    await servers.setReadOnly(A, 'OFF')
+  }, MYSQL_START_MS)
+  afterAll(() => servers?.cluster.close())
+
+  test('serves the latest rows until the follower takes a write', async () => {
+    const { cluster } = servers
+    const config = { primary: nodeOf(cluster, B, USER), replicas: [nodeOf(cluster, A, USER)] }
+    const readLatest = (db: Tidemark) =>
+      scalar(db.session(), READ, [ids], { guarantee: 'latest' }).then(port => servers.nodeAt(port))
+    const running = await opened(config)
+    expect(await writerOf(running)).toBe(B)
+
+    await servers.setReadOnly(B, 'ON')
+    await untilPolled(running)
+    const processes = [await opened({ ...config, pollIntervalMs: 600_000 }), await opened(config), running]
+    for (const db of processes) expect(await readLatest(db)).toBe(B)
+    expect((await statusOf(cluster)).findings.join()).toContain('after the maintenance')
+
+    await cluster.query(A, WRITE, [++ids])
+    for (const db of processes) expect(await readLatest(db).catch(() => 'fails')).toBeOneOf([A, 'fails'])
+    expect((await statusOf(cluster)).findings.join()).not.toContain('after the maintenance')
   })
 })

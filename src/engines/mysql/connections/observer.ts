@@ -22,9 +22,9 @@ import type { Clock } from '../../../core/support/clock.js'
 import { isServerError } from '../driver/driver-errors.js'
 import { type Filter, queryLogFilters } from '../server/filters.js'
 import { GROUP, POSITION, type Row, type RunQuery, variablesIn } from '../server/internal-queries.js'
-import { isWritable } from '../server/pair.js'
+import { isWritable, type Member } from '../server/pair.js'
 import { executedOf, incarnationOf, refusalOf, type Surroundings, SYSTEM } from '../server/positions.js'
-import { queryReplication, type Replication, replayAgeMsOf, sourceNameOf } from '../server/replication.js'
+import { queryReplication, type Replication, replayAgeMsOf } from '../server/replication.js'
 import { type PairPeer, PairWatch } from './pair-watch.js'
 
 /** While a server's life and `read_only` stay, it is asked again for its source and its group after these times. */
@@ -36,8 +36,11 @@ export interface Peer extends PairPeer {
   readonly spec: { readonly declaredPrimary?: boolean }
   /** Whether it takes writes. With `alone`: and is not known to replicate. False if it does not answer soon. */
   takesWrites(alone: boolean): Promise<boolean>
-  /** Whether it replicates from this server, as far as the user may see. False if it does not answer soon. */
-  replicatesFrom(server: string | undefined): Promise<boolean>
+  /**
+   * Whether it replicates from this read-only server, as far as the user may see, and has not left it behind as the active
+   * server of a pair. False if it does not answer soon.
+   */
+  replicatesFrom(server: Member): Promise<boolean>
 }
 
 export interface ObserverContext {
@@ -121,10 +124,11 @@ export class Observer {
   }
 
   /** See {@link Peer.replicatesFrom}. */
-  async replicatesFrom(query: RunQuery, server: string | undefined): Promise<boolean> {
+  async replicatesFrom(query: RunQuery, member: Member): Promise<boolean> {
+    const { server } = member
     const [row] = await query(POSITION)
     const { follows, source = server } = await this.#factsOf(query, row!)
-    return (follows ?? !isWritable(row!)) && source === server
+    return (follows ?? !isWritable(row!)) && source === server && !this.pair.hasLeftBehind(member, row!)
   }
 
   /** See {@link PairPeer.refreshPair}. */
@@ -134,7 +138,7 @@ export class Observer {
   }
 
   /** Whether a read-only server is still the primary. */
-  async #staysPrimary(row: Row, incarnation: string, { follows, group }: Facts): Promise<boolean> {
+  async #staysPrimary(incarnation: string, { follows, group }: Facts): Promise<boolean> {
     const { node, cluster, isDeclared, peers } = this.#context
     const isReplaced = (cluster.appointed ?? node) !== node || peers().some(peer => peer.node.role === 'primary')
     // A group chooses its own primary, and makes the others read-only.
@@ -144,9 +148,8 @@ export class Observer {
     }
     const isFirst = isDeclared && cluster.lineage === undefined && follows === false
     if (this.#primaryIn !== incarnation && !isFirst && !(isDeclared && peers().length === 0)) return false
-    const server = sourceNameOf(row)
-    const isFollowedByAll = !(await Promise.all(peers().map(peer => peer.replicatesFrom(server)))).includes(false)
-    return isFollowedByAll && !this.pair.mayBePassive
+    const server = this.pair.member!
+    return !(await Promise.all(peers().map(peer => peer.replicatesFrom(server)))).includes(false)
   }
 
   async #factsOf(query: RunQuery, row: Row): Promise<Facts> {
@@ -190,7 +193,7 @@ export class Observer {
     const { node, cluster, isDeclared, peers } = this.#context
     if (!isWritable(row)) {
       this.#readOnlyIn = incarnation
-      return (await this.#staysPrimary(row, incarnation, facts)) ? 'primary' : 'replica'
+      return (await this.#staysPrimary(incarnation, facts)) ? 'primary' : 'replica'
     }
 
     const { follows, group } = facts

@@ -74,11 +74,18 @@ export class PairWatch {
   }
 
   /**
-   * Whether this read-only server may be a passive one whose replication is stopped. It must not count as a primary in
-   * maintenance then, because it lacks what other processes write to the active server. Query the peers first.
+   * Whether this server has taken writes that its read-only source lacks, as the active server does while the passive one's
+   * replication is stopped. The source must not count as a primary in maintenance then.
+   *
+   * `row`: an answer to `POSITION` that was asked for this purpose. The last noted one may be older, and lack a commit.
    */
-  get mayBePassive(): boolean {
-    return this.#peers.some(({ pair }) => pair.#member !== undefined && mayBePassiveBeside(this.#member!, pair.#member))
+  hasLeftBehind(source: Member, row: Row): boolean {
+    return !this.#context.node.balanced && mayBePassiveBeside(source, { ...this.#member!, row })
+  }
+
+  /** The server's last answer, with the channels that the monitor's user has seen. */
+  get member(): Member | undefined {
+    return this.#member
   }
 
   /** Whether this server, which has just answered that it is writable and replicates, is active. Never rejects. */

@@ -1,0 +1,15 @@
+import type { Tidemark } from '../../src/engines/mysql/index.js'
+import { until } from '../support/database.js'
+
+/** Waits until the process has judged every server that answers by its present state. Facts are cached for 250 ms. */
+export async function untilPolled(db: Tidemark): Promise<void> {
+  const since = performance.now() + 300
+  for (let round = 0; round < 2; round++) {
+    const after = Math.max(since, performance.now())
+    const isPolled = async () => {
+      await db.wake()
+      return db.partsForAdapter().core.cluster.nodes.every(({ reachable, observedAt }) => !reachable || observedAt > after)
+    }
+    await until(isPolled, 'every server was polled again')
+  }
+}
