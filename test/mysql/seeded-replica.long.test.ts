@@ -6,6 +6,7 @@ import { until } from '../support/database.js'
 import { describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
 import { nodeOf, open, runAll, scalar, untilServedBy } from './open-database.js'
 import { statusOf } from './status-of.js'
+import { untilPolled } from './until-polled.js'
 
 const [PRIMARY, REPLICA] = ['replica-1', 'replica-2']
 const WRITE = 'UPDATE t SET v = v + 1'
@@ -19,16 +20,51 @@ describeFlavor('mariadb', 'a replica that was seeded from a dump after a failove
   const onPrimary = async (sql: string) => Object.values((await cluster.query(PRIMARY, sql))[0]!)[0]
 
   /** Leaves what loading the output of `mariadb-dump --gtid --master-data` into a new server does. */
-  async function seed(): Promise<void> {
+  async function seed(...load: string[]): Promise<void> {
     await cluster.caughtUp(REPLICA)
     const position = await onPrimary('SELECT @@gtid_binlog_pos')
-    await runAll(cluster, REPLICA, 'STOP REPLICA', 'RESET MASTER', `SET GLOBAL gtid_slave_pos = '${position}'`, 'START REPLICA')
+    await runAll(
+      cluster,
+      REPLICA,
+      'STOP REPLICA',
+      'RESET MASTER',
+      ...load,
+      `SET GLOBAL gtid_slave_pos = '${position}'`,
+      'START REPLICA',
+    )
   }
 
   async function expectAuthorOnReplica(config?: TidemarkConfig): Promise<void> {
     const author = (await opened(config)).session()
     await author.query(WRITE)
     expect(await untilServedBy(author, REPLICA, READ)).toEqual([await onPrimary(READ)])
+  }
+
+  async function expectAuthorOnPrimary(config?: TidemarkConfig): Promise<void> {
+    const db = await opened(config)
+    const author = db.session()
+    await author.query(WRITE)
+    await cluster.caughtUp(REPLICA)
+    await untilPolled(db)
+    await author.query(READ, [], { guarantee: 'latest' })
+    expect(author.lastOutcome?.node).toBe(PRIMARY)
+    expect(db.status().find(({ node }) => node === REPLICA)?.behind).toBeGreaterThan(0)
+  }
+
+  async function followAdvice(topic: string): Promise<void> {
+    const { findings } = await statusOf(cluster, [PRIMARY, REPLICA])
+    const advice = findings.find(finding => finding.includes(topic))!
+    await runAll(cluster, REPLICA, ...advice.split('run on it: ')[1]!.split('; '))
+  }
+
+  /** The server keeps a file until its transactions are durable. */
+  async function purge(): Promise<void> {
+    await cluster.query(REPLICA, 'FLUSH BINARY LOGS')
+    const isPurged = async () => {
+      await runAll(cluster, REPLICA, 'FLUSH LOCAL ENGINE LOGS', 'PURGE BINARY LOGS BEFORE NOW() + INTERVAL 1 DAY')
+      return (await cluster.query(REPLICA, 'SHOW BINARY LOGS')).length === 1
+    }
+    await until(isPurged, 'only the newest file is left')
   }
 
   beforeAll(async () => {
@@ -67,6 +103,59 @@ describeFlavor('mariadb', 'a replica that was seeded from a dump after a failove
     expect([await scalar(author, READ), author.lastOutcome?.node]).toEqual([await onPrimary(READ), PRIMARY])
   })
 
+  test('it serves if its log begins with the loading of the dump, in several files', async () => {
+    const load = Array<string>(20).fill('CREATE OR REPLACE TABLE loaded (v int)')
+    await runAll(cluster, PRIMARY, ...Array<string>(2 * load.length).fill(WRITE))
+    await seed(...load, 'FLUSH BINARY LOGS', ...load)
+    onTestFinished(() => seed())
+    await cluster.query(PRIMARY, WRITE)
+    await cluster.caughtUp(REPLICA)
+
+    await expectAuthorOnReplica()
+  })
+
+  test('it counts as behind for a user who may not read its log, unless the monitor may', async () => {
+    const grants = ['GRANT ALL ON app.* TO modest, watcher', 'GRANT BINLOG MONITOR ON *.* TO watcher']
+    await runAll(cluster, PRIMARY, 'CREATE USER modest, watcher', ...grants)
+    await cluster.caughtUp(REPLICA)
+    const modest = { primary: nodeOf(cluster, PRIMARY, 'modest'), replicas: [nodeOf(cluster, REPLICA, 'modest')] }
+
+    await expectAuthorOnPrimary(modest)
+    await expectAuthorOnReplica({ ...modest, monitor: { user: 'watcher' } })
+  })
+
+  test('it counts as behind after it has skipped a term between two of the present primary', async () => {
+    await cluster.query(PRIMARY, WRITE)
+    await cluster.caughtUp(REPLICA)
+    await cluster.query(REPLICA, 'STOP REPLICA')
+    onTestFinished(() => seed())
+    // The primary's log gets what it would have replicated while another server was the primary.
+    const ofOther = 'BEGIN NOT ATOMIC SET server_id = 77; CREATE TABLE skipped (v int); SET server_id = @@global.server_id; END'
+    await runAll(cluster, PRIMARY, ofOther, 'INSERT INTO skipped VALUES (1)')
+    const position = await onPrimary('SELECT @@gtid_binlog_pos')
+    await runAll(cluster, REPLICA, `SET GLOBAL gtid_slave_pos = '${position}'`, 'START REPLICA')
+    await expectAuthorOnPrimary()
+
+    await purge()
+    await expectAuthorOnPrimary()
+  })
+
+  test('after a purge it still serves a running process, and new ones once the advice of status is followed', async () => {
+    onTestFinished(() => seed())
+    const author = (await opened()).session()
+    const expectServed = () => author.query(WRITE).then(() => untilServedBy(author, REPLICA, READ))
+    await expectServed()
+    await purge()
+    await expectServed()
+    await expectAuthorOnPrimary()
+
+    await followAdvice('may have skipped')
+    await expectAuthorOnReplica()
+    await purge()
+    await expectAuthorOnReplica()
+    expect((await statusOf(cluster, [PRIMARY, REPLICA])).findings).toEqual([])
+  })
+
   test('it serves although the primary’s gtid_slave_pos names a server that is in no binary log', async () => {
     await cluster.query(PRIMARY, "SET GLOBAL gtid_slave_pos = '0-99-1'")
 
@@ -82,15 +171,7 @@ describeFlavor('mariadb', 'a replica that was seeded from a dump after a failove
     await until(() => db.status().some(({ node, behind }) => node === REPLICA && behind === 500), 'only that domain is missing')
     expect([await scalar(author, READ), author.lastOutcome?.node]).toEqual([await onPrimary(READ), PRIMARY])
 
-    const { findings } = await statusOf(cluster, [PRIMARY, REPLICA])
-    await runAll(
-      cluster,
-      REPLICA,
-      ...findings
-        .find(finding => finding.includes('domain 7'))!
-        .split('run on it: ')[1]!
-        .split('; '),
-    )
+    await followAdvice('domain 7')
 
     await expectAuthorOnReplica()
     expect((await statusOf(cluster, [PRIMARY, REPLICA])).findings).toEqual([])

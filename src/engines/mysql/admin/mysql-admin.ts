@@ -11,6 +11,7 @@ import { onOwnWire } from '../driver/wire.js'
 import { shownEntries } from '../server/entries.js'
 import { queryLogFilters } from '../server/filters.js'
 import { CHECK, GROUP, isOn, PLAIN_CHECK, type RunQuery, tablesQuery, variablesIn } from '../server/internal-queries.js'
+import { queryLogStart } from '../server/log-start.js'
 import { queryReplication } from '../server/replication.js'
 import { failureKindOf } from './failure-kind.js'
 import { ADVICE, examined, type Inspection, SETTINGS, type ServerFacts } from './server-problems.js'
@@ -49,6 +50,7 @@ async function factsOf(query: RunQuery): Promise<ServerFacts> {
     settings,
     replication: await queryReplication(query, row!, isServerError),
     logFilters: await queryLogFilters(query, row!, isServerError),
+    logStart: row!.replicated && isOn(row!.relays) ? await queryLogStart(query, row!, isServerError) : undefined,
     entries: await shownEntries(query).catch(() => []),
     memoryTables: tables.filter(({ in_memory }) => isOn(in_memory)).map(({ db, name }) => `${db}.${name}`),
   }

@@ -6,8 +6,9 @@ import { longLag, otherBounds, secondWriter, unusable } from '../../sql/admin/fi
 import { describeFilter, type Filter, privilegesForFilters } from '../server/filters.js'
 import { parseGtids } from '../server/gtid-set.js'
 import { isMariadb, isOn, type Row } from '../server/internal-queries.js'
+import type { LogStart } from '../server/log-start.js'
 import { isActiveBeside, mayBePassiveBeside, memberOf, replicateFromEachOther } from '../server/pair.js'
-import { executedOf, incarnationOf, refusalOf } from '../server/positions.js'
+import { doubtfulOrigins, executedOf, incarnationOf, refusalOf } from '../server/positions.js'
 import { type Replication, sourceNameOf } from '../server/replication.js'
 
 export interface ServerFacts {
@@ -18,6 +19,8 @@ export interface ServerFacts {
   readonly replication: Replication
   /** `undefined`: the user may not ask. */
   readonly logFilters: readonly Filter[] | undefined
+  /** Only on a MariaDB replica, and if the user may ask. */
+  readonly logStart?: LogStart | undefined
   readonly memoryTables: readonly string[]
   readonly entries?: readonly ShownEntry[]
 }
@@ -124,7 +127,9 @@ function problemsOf(facts: ServerFacts, status: ServerStatus, hasPrimary: boolea
   return [
     ...(status.usable ? [] : [unusable(status)]),
     ...gaps(facts.row, all),
-    ...(isPrimary || writers.length !== 1 ? [] : missingDomains(facts.row, writers[0]!.row)),
+    ...(isPrimary || writers.length !== 1
+      ? []
+      : [...missingDomains(facts.row, writers[0]!.row), ...missingOrigins(facts, writers[0]!)]),
     ...otherBounds(facts.entries, status),
     ...(isPrimary
       ? relaxedFlushing(facts.settings)
@@ -226,6 +231,30 @@ function missingDomains(replica: Row, primary: Row): Problem[] {
         `if the replica has those rows, as from a later dump, run on it: STOP REPLICA; SET GLOBAL gtid_slave_pos = CONCAT_WS(',', NULLIF(@@gtid_slave_pos, ''), '${origin}-${highest}'); START REPLICA`,
       ),
     )
+}
+
+/** Earlier primaries whose commits a MariaDB replica may have skipped. A log that names them settles the doubt for good. */
+function missingOrigins({ row, settings, logStart }: ServerFacts, primary: ServerFacts): Problem[] {
+  const asPrimary = { isPrimary: true, group: primary.settings }
+  if (refusalOf(primary.row, asPrimary) !== undefined) return []
+  const ofPrimary = executedOf(primary.row, asPrimary)
+  const around = { isPrimary: false, group: settings, ofPrimary, logStart }
+  const doubtful = doubtfulOrigins(row, around)
+  if (doubtful.length === 0) return []
+
+  const proved = [...executedOf(row, around).applied].filter(([origin]) => ofPrimary.highest.has(origin))
+  const gtids = (ends: typeof doubtful) => ends.map(([origin, end]) => `${origin}-${end}`).join()
+  const state = gtids([...proved, ...doubtful].sort(([, one], [, other]) => Number(one - other)))
+  // The value must be a literal. MariaDB 10.11 deadlocks if it reads a variable such as @@gtid_slave_pos.
+  const reset = `STOP REPLICA; RESET MASTER; SET GLOBAL gtid_binlog_state = '${state}'; START REPLICA`
+  const grant = logStart === undefined ? 'grant BINLOG MONITOR, so that Tidemark can see where that log begins. Or ' : ''
+  return [
+    warning(
+      `may have skipped the transactions up to ${gtids(doubtful)}, which its binary log does not name`,
+      'the replica counts as behind, so users who have written read from the primary, as do reads with latest or commit wait',
+      `${grant}rebuild the replica if it lacks those rows. If it has them, as from a later dump, and nothing needs its binary logs, run on it: ${reset}`,
+    ),
+  ]
 }
 
 /** What is wrong with `read_only` on a server that is not the primary. */

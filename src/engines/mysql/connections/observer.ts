@@ -23,8 +23,9 @@ import { isServerError } from '../driver/driver-errors.js'
 import { type Filter, queryLogFilters } from '../server/filters.js'
 import { GROUP, POSITION, type Row, type RunQuery, variablesIn } from '../server/internal-queries.js'
 import { isWritable, type Member } from '../server/pair.js'
-import { executedOf, incarnationOf, refusalOf, type Surroundings, SYSTEM } from '../server/positions.js'
+import { doubtfulOrigins, executedOf, incarnationOf, refusalOf, type Surroundings, SYSTEM } from '../server/positions.js'
 import { queryReplication, type Replication, replayAgeMsOf } from '../server/replication.js'
+import { LogStartWatch } from './log-start-watch.js'
 import { type PairPeer, PairWatch } from './pair-watch.js'
 
 /** While a server's life and `read_only` stay, it is asked again for its source and its group after these times. */
@@ -65,6 +66,7 @@ const ALONE: Facts = { state: '', follows: undefined, group: {}, queriedAt: 0, g
 export class Observer {
   readonly pair: PairWatch
   readonly #context: ObserverContext
+  readonly #logStart: LogStartWatch
   #facts = ALONE
   /** The life in which the server was seen read-only. If it takes writes in that life, it was promoted. */
   #readOnlyIn: string | undefined
@@ -79,6 +81,7 @@ export class Observer {
   constructor(context: ObserverContext) {
     this.#context = context
     this.pair = new PairWatch(context)
+    this.#logStart = new LogStartWatch(context.clock)
   }
 
   /** `row`: the answer to `POSITION` or `CHECK`, which was sent at `sentAt`. Further internal queries go by `query`. */
@@ -89,7 +92,10 @@ export class Observer {
     const role = await this.#roleOf(row, incarnation, facts)
     if (role === 'primary') this.#primaryIn = incarnation
     this.isResting = role === 'primary' && !isWritable(row)
-    return { ...this.describe(row, { sentAt, receivedAt, incarnation, role }, facts), replayAgeMs: replayAgeMsOf(facts) }
+
+    const known = { sentAt, receivedAt, incarnation, role }
+    if (doubtfulOrigins(row, this.#surroundings(known, facts)).length > 0) await this.#logStart.refresh(query, row)
+    return { ...this.describe(row, known, facts), replayAgeMs: replayAgeMsOf(facts) }
   }
 
   /** The observation of a server whose life and role are known. */
@@ -98,18 +104,23 @@ export class Observer {
     known: Pick<Observation, 'sentAt' | 'receivedAt' | 'incarnation' | 'role'>,
     facts = this.#facts,
   ): Observation {
-    const isPrimary = known.role === 'primary'
-    const around: Surroundings = {
+    const around = this.#surroundings(known, facts)
+    const refusal = refusalOf(row, around)
+    const seen = { ...known, system: SYSTEM, applied: undefined, isReadOnly: around.isPrimary && !isWritable(row) }
+    return refusal === undefined
+      ? { ...seen, epoch: undefined, executed: executedOf(row, around) }
+      : { ...seen, epoch: 1, refusal }
+  }
+
+  #surroundings({ role, incarnation }: Pick<Observation, 'role' | 'incarnation'>, facts: Facts): Surroundings {
+    const isPrimary = role === 'primary'
+    return {
       isPrimary,
       source: isPrimary && !facts.follows ? undefined : facts.source,
       group: facts.group,
       ofPrimary: this.#context.cluster.numbering?.term?.last.executed,
+      logStart: this.#logStart.of(incarnation),
     }
-    const refusal = refusalOf(row, around)
-    const seen = { ...known, system: SYSTEM, applied: undefined, isReadOnly: isPrimary && !isWritable(row) }
-    return refusal === undefined
-      ? { ...seen, epoch: undefined, executed: executedOf(row, around) }
-      : { ...seen, epoch: 1, refusal }
   }
 
   /** The filters of the server's channels, and of its binary log. `undefined`: the user may not ask. */

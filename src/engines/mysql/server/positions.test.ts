@@ -78,7 +78,19 @@ describe('MariaDB', () => {
     ['it follows a server that the primary does not know', '0-4-130', '0-4-130', undefined],
     ['it has only another domain', '1-2-500', '1-2-500', undefined],
   ])('what a seeded replica has of the earlier primary if %s', (_, replicated, logged, expected) => {
-    expect(executedOf(mariadb(replicated, logged), { ...REPLICA, ofPrimary }).applied.get('0-1')).toBe(expected)
+    const logStart = new Map([['0-2', 111n]])
+    expect(executedOf(mariadb(replicated, logged), { ...REPLICA, ofPrimary, logStart }).applied.get('0-1')).toBe(expected)
+  })
+
+  test.each([
+    ['began before that term', { '0-2': 40n }],
+    ['has lost its beginning', { '0-2': 0n }],
+    ['shows only the loading of a dump so far', { '0-3': 1n }],
+    ['cannot be read', undefined],
+  ])('a replica lacks a term that its log does not name if the log %s', (_, start) => {
+    const logStart = start && new Map<string, bigint>(Object.entries(start))
+    const { applied } = executedOf(mariadb('0-2-115', '0-3-7,0-2-115'), { ...REPLICA, ofPrimary, logStart })
+    expect(applied.has('0-1')).toBe(false)
   })
 
   test('a replica whose log passes over a whole origin does not have it', () => {

@@ -3,6 +3,7 @@ import { type Executed, lineageIn, type Vector } from '../../../core/position/ex
 import { Position } from '../../../core/position/position.js'
 import { type GtidSet, parseGtids } from './gtid-set.js'
 import { isMariadb, isOn, type Row } from './internal-queries.js'
+import type { LogStart } from './log-start.js'
 
 /** Neither server has an id for a whole cluster. The core tells strangers by their GTIDs. */
 export const SYSTEM = 'mysql'
@@ -16,6 +17,8 @@ export interface Surroundings {
   readonly group: Row
   /** The primary's last known GTIDs. */
   readonly ofPrimary?: Pick<Executed, 'own' | 'highest'> | undefined
+  /** Where the binary log of a MariaDB replica begins, if that is known. */
+  readonly logStart?: LogStart | undefined
 }
 
 /** Names one life of one server, in the same words for all processes. */
@@ -74,7 +77,8 @@ export function positionInAnswer(answer: unknown, incarnation: string): Position
  * `gtid_binlog_state` names each origin, but runs ahead of the readers. `gtid_slave_pos` never does, but names only the
  * last transaction of each domain. A domain is applied in order, so all its lower numbers are visible, too.
  */
-function ofMariadb(row: Row, { isPrimary, source, ofPrimary }: Surroundings): Executed {
+function ofMariadb(row: Row, around: Surroundings): Executed {
+  const { isPrimary, source, ofPrimary } = around
   const server = row.own!.split('-')[1]!
   const isOwn = (origin: string) => origin.endsWith(`-${server}`)
   const logged = numbersOf(parseGtids(row.logged ?? ''), 'highest')
@@ -82,7 +86,8 @@ function ofMariadb(row: Row, { isPrimary, source, ofPrimary }: Surroundings): Ex
   const applied = raised(new Map([...logged].filter(([origin]) => isPrimary || isOwn(origin))), replicated)
   for (const [last, number] of isPrimary ? [] : replicated) {
     const inLog = boundsReads(row, false) ? inDomainOf(last, logged) : []
-    for (const known of [inLog, originsBeforeLog(last, number, inLog, ofPrimary)]) {
+    const inherited = originsNotInLog(last, number, inLog, ofPrimary).filter(origin => endsBeforeLog(origin, inLog, around))
+    for (const known of [inLog, inherited]) {
       raised(applied, new Map(known.filter(([, end]) => end < number)))
     }
   }
@@ -95,7 +100,7 @@ function ofMariadb(row: Row, { isPrimary, source, ofPrimary }: Surroundings): Ex
 type End = readonly [origin: string, number: bigint]
 
 /**
- * The primary's origins that ended before a replica's binary log began. The log of a replica that was seeded from a dump
+ * The primary's origins that may have ended before a replica's binary log began. The log of a replica that was seeded from a dump
  * starts empty, and a replica may log nothing at all, so only the primary can name these origins.
  *
  * They count only if the replica's last transaction, `number` of the origin `last`, is in the primary's history. That includes
@@ -104,13 +109,38 @@ type End = readonly [origin: string, number: bigint]
  * An origin does not count if the log has an entry that ends earlier, because the log would then name the origin unless the
  * replica had skipped it. Entries that the primary lacks, such as those from loading the dump, say nothing about that order.
  */
-function originsBeforeLog(last: string, number: bigint, inLog: readonly End[], primary: Surroundings['ofPrimary']): End[] {
+function originsNotInLog(last: string, number: bigint, inLog: readonly End[], primary: Surroundings['ofPrimary']): End[] {
   if (primary === undefined) return []
   const { own, highest } = primary
   if (!own.includes(last) && number > (highest.get(last) ?? 0n)) return []
 
   const shared = inLog.filter(([origin]) => highest.has(origin))
   return inDomainOf(last, highest).filter(([, end]) => shared.every(([, logged]) => end < logged))
+}
+
+/**
+ * Whether an origin is known to have ended before the replica logged any of the primary's history. The log's last numbers cannot
+ * tell, because a server may have been the primary both before and after that origin (`log-start.ts`).
+ */
+function endsBeforeLog([origin, end]: End, inLog: readonly End[], { ofPrimary, logStart }: Surroundings): boolean {
+  const isShared = ([each]: End) => ofPrimary!.highest.has(each)
+  if (!inLog.some(isShared)) return true
+
+  const firsts = inDomainOf(origin, logStart ?? new Map()).filter(isShared)
+  return firsts.length > 0 && firsts.every(([, first]) => end < first)
+}
+
+/** The origins that a MariaDB replica counts as lacking only because its log is not known to have begun after them. */
+export function doubtfulOrigins(row: Row, around: Surroundings): End[] {
+  const { isPrimary, ofPrimary } = around
+  if (isPrimary || !isMariadb(row) || !boundsReads(row, false) || (ofPrimary?.highest.size ?? 0) < 2) return []
+
+  const logged = numbersOf(parseGtids(row.logged ?? ''), 'highest')
+  return [...parseGtids(row.replicated ?? '')].flatMap(([last, { highest: number }]) => {
+    const inLog = inDomainOf(last, logged)
+    const isDoubtful = (origin: End) => origin[0] !== last && origin[1] < number && !endsBeforeLog(origin, inLog, around)
+    return originsNotInLog(last, number, inLog, ofPrimary).filter(origin => !logged.has(origin[0]) && isDoubtful(origin))
+  })
 }
 
 function inDomainOf(origin: string, numbers: Vector): End[] {
