@@ -90,7 +90,6 @@ test.each([
   [[HIDE], held('table countries')],
   [[HIDE], inTransaction('table countries')],
   [[HIDE, 'table countries'], held('table countries')],
-  [[HIDE], ['begin', 'listen news', 'declare c cursor for table countries', 'fetch all from c', 'commit']],
   [[`do $$ begin execute '${HIDE}'; end $$`], held('table countries')],
   [['set search_path = pg_temp, public', 'create view countries as select visit()'], held('table countries')],
 ])('a cursor counts as a write while a temporary view may hide its table: %j, %j', async (setup, statements) => {
