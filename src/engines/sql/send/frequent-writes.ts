@@ -6,6 +6,9 @@ import { type FrequentWrite, listedText, PrimaryStatements } from '../../../core
 import type { Session } from '../../../core/session/session.js'
 import type { SqlClassified, SqlStatement } from '../statement/classified.js'
 
+/** The rows of a bulk INSERT all look alike without their values, so a text is read only to the first row that ends after this. */
+const ENOUGH_CHARACTERS = 32_000
+
 export class FrequentWrites {
   /** Whether the caller runs in `db.background.run()`. The database sets it. */
   isInBackground: () => boolean = () => false
@@ -39,10 +42,16 @@ export class FrequentWrites {
     const known = this.#listedTexts.get(statement)
     if (known !== undefined) return known
 
-    const listed = listedText(text, this.#withoutValues)
+    const listed = listedText(text, each => this.#ofFirstRows(each) ?? this.#withoutValues(each))
     // Unrelated texts that were not parsed may share one analysis.
     if (statement.kind !== 'unknown') this.#listedTexts.set(statement, listed)
     return listed
+  }
+
+  /** `undefined`: the text is short, has no rows, or seems to end a row inside a string. */
+  #ofFirstRows(text: string): string | undefined {
+    const end = text.indexOf('),', ENOUGH_CHARACTERS)
+    return end < 0 ? undefined : this.#withoutValues(text.slice(0, end + 1))
   }
 
   /** Counts a statement that has committed outside a transaction. */
