@@ -1,5 +1,6 @@
 /** Read-only connections on PostgreSQL: see `reader-pools.ts`. Behind a pooler, a lasting SET could reach the writer's statements. */
 import type { PooledLease } from '../../engines/postgres/connections/application/lease.js'
+import { resetPooled } from '../../engines/postgres/connections/application/pooled-reset.js'
 import { resetDirect } from '../../engines/postgres/connections/application/reset-connection.js'
 import { sendAndWait } from '../../engines/postgres/driver/driver.js'
 import { OWN_TYPES } from '../../engines/postgres/server/own-types.js'
@@ -27,10 +28,11 @@ export const READ_ONLY_MODE: ReadOnlyMode = {
   },
 
   async withoutSetUp(lease: PooledLease, work) {
-    if (!lease.canSetUpAgain) return undefined
+    if (!(await lease.canSetUpAgain())) return undefined
 
     try {
-      await resetDirect(lease.connection, lease.tag)
+      if (lease.pooler === undefined) await resetDirect(lease.connection, lease.tag)
+      else await resetPooled(lease.connection, lease.tag.resetPlan)
       return await work()
     } finally {
       await lease.setUpAgain()

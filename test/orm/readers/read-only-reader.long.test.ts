@@ -5,6 +5,7 @@ import { beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { describeRule, newId, REPLICA } from '../../rules/table/index.js'
 import { NEVER_STUCK, SECRET } from '../../support/database.js'
 import { PATIENCE_MS } from '../../support/patience.js'
+import { startPgBouncer } from '../../support/pgbouncer.js'
 import { inSession } from '../servers.js'
 import { type Connection, type Instance, type InstanceConfig, ORMS } from './instances.js'
 
@@ -36,7 +37,7 @@ describeRule('a read-only reader with replication', { schema: engine => [PURGE[e
   describe.each(['Sequelize', 'TypeORM'] as const)('in %s', name => {
     /** The writer has one connection, so it soon gets one that the reader has used. */
     async function attached(ofReader: Partial<InstanceConfig>, more: object = {}, ofWriter: Partial<InstanceConfig> = {}) {
-      const login = loginAt('primary')
+      const login = ofWriter.login ?? loginAt('primary')
       const writer = await ORMS[name]({ engine, login, max: 1, ...ofWriter })
       const reader = await ORMS[name]({ engine, login, replicas: [loginAt(REPLICA)], ...ofReader })
       onTestFinished(async () => void (await Promise.all([writer.close(), reader.close()])))
@@ -104,6 +105,20 @@ describeRule('a read-only reader with replication', { schema: engine => [PURGE[e
 
         const id = newId()
         expect(await inSession(db, () => reader.save(id).then(() => reader.has(id)))).toBe(true)
+      })
+
+      test.runIf(kind === 'PostgreSQL')('it writes behind a pooler in session mode, unless it is read-only', async () => {
+        const pooler = await startPgBouncer(servers.url('primary'), { settings: { pool_mode: 'session' } })
+        onTestFinished(() => pooler.close())
+        const ofWriter = { ...shared, login: { ...loginAt('primary'), port: +new URL(pooler.url).port } }
+
+        const writable = await attached(shared, {}, ofWriter)
+        await inSession(writable.db, () => writable.reader.save(newId()))
+
+        const both = (connection: Connection) => shared.onConnection(connection).then(() => byHook.onConnection(connection))
+        const { db, writer, reader } = await attached({ onConnection: both }, {}, ofWriter)
+        await expect(inSession(db, () => reader.query('DELETE FROM notes'))).rejects.toThrow(READ_ONLY)
+        await inSession(db, () => writer.save(newId()))
       })
 
       test('a later step of its own hook still makes it read-only', async () => {

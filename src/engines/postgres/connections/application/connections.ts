@@ -373,8 +373,8 @@ export class Connections {
     })
   }
 
-  get canSetUpAgain(): boolean {
-    return this.#setUps.canRepeat
+  canSetUpAgain(lease: PooledLease): Promise<boolean> {
+    return this.#resets.canSetUpAgain(lease)
   }
 
   /** See {@link Resets.setUpAgain}. */

@@ -87,8 +87,8 @@ export interface Tag {
 
 /** The connections of one server, to which a lease belongs. */
 interface Home {
-  readonly canSetUpAgain: boolean
   check(connection: Connection): Promise<Tag>
+  canSetUpAgain(lease: PooledLease): Promise<boolean>
   setUpAgain(lease: PooledLease): Promise<void>
   release(lease: PooledLease, discard: boolean): void
 }
@@ -137,8 +137,8 @@ export class PooledLease implements Lease {
   renew(): Promise<unknown> {
     return this.#home.check(this.connection)
   }
-  get canSetUpAgain(): boolean {
-    return this.pooler === undefined && this.#home.canSetUpAgain
+  canSetUpAgain(): Promise<boolean> {
+    return this.#home.canSetUpAgain(this)
   }
   /** Makes the connection what a new one would be. If it rejects, the connection is cut. */
   setUpAgain(): Promise<void> {
