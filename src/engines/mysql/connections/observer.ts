@@ -75,13 +75,22 @@ export class Observer {
 
   /** The life in which the server was the primary, unless another one has been since. */
   #primaryIn: string | undefined
-  /** Whether the last answer was that of a read-only primary. */
-  isResting = false
+  /** The last answer. */
+  #last: { readonly role: Role; readonly isWritable: boolean } | undefined
 
   constructor(context: ObserverContext) {
     this.#context = context
     this.pair = new PairWatch(context)
     this.#logStart = new LogStartWatch(context.clock)
+  }
+
+  /**
+   * Whether the server is a read-only primary. The cluster's view counts too: it may get the answer that ends the role late, or
+   * drop it for one that was sent later, and until then it sends reads here.
+   */
+  get isResting(): boolean {
+    const last = this.#last
+    return last?.isWritable === false && (last.role === 'primary' || this.#context.node.role === 'primary')
   }
 
   /** `row`: the answer to `POSITION` or `CHECK`, which was sent at `sentAt`. Further internal queries go by `query`. */
@@ -91,7 +100,7 @@ export class Observer {
     const facts = await this.#factsOf(query, row)
     const role = await this.#roleOf(row, incarnation, facts)
     if (role === 'primary') this.#primaryIn = incarnation
-    this.isResting = role === 'primary' && !isWritable(row)
+    this.#last = { role, isWritable: isWritable(row) }
 
     const known = { sentAt, receivedAt, incarnation, role }
     if (doubtfulOrigins(row, this.#surroundings(known, facts)).length > 0) await this.#logStart.refresh(query, row)
