@@ -9,6 +9,9 @@ import { loginSetting } from './postgres-settings.js'
 
 /** PostgreSQL also accepts each prefix of `true` and `yes`. */
 const IS_ON = /^(on|1|t|y)/i
+const MENTIONS_READ_ONLY = /read[\s_]+only/i
+/** The transaction is aborted, or the statement cannot run inside one. */
+const CAUSED_BY_TRANSACTION: ReadonlySet<unknown> = new Set(['25P02', '25001'])
 
 export const READ_ONLY_MODE: ReadOnlyMode = {
   isSetIn: options => IS_ON.test(loginSetting(options, 'default[_-]transaction[_-]read[_-]only') ?? ''),
@@ -17,14 +20,10 @@ export const READ_ONLY_MODE: ReadOnlyMode = {
     if (await isReadOnly(lease)) return undefined
 
     lease.isSpoiled = true
-    const isPooled = lease.pooler !== undefined
-    if (isPooled) await send(lease, 'BEGIN')
-    try {
-      await hooks(lease.connection as Connection)
-      return await isReadOnly(lease)
-    } finally {
-      if (isPooled) await send(lease, 'ROLLBACK')
-    }
+    if (lease.pooler !== undefined) return isSetInTransaction(hooks, lease)
+
+    await hooks(lease.connection as Connection)
+    return isReadOnly(lease)
   },
 
   async withoutSetUp(lease: PooledLease, work) {
@@ -46,6 +45,41 @@ export const READ_ONLY_MODE: ReadOnlyMode = {
     await send(lease, 'SET default_transaction_read_only = on')
     return true
   },
+}
+
+/**
+ * Tries the hooks in a transaction, so that they leave nothing on a pooler's session. A hook that works on a plain pool can fail
+ * there, for example if it ignores an error. Then the statements that it has sent decide.
+ */
+async function isSetInTransaction(hooks: (connection: Connection) => Promise<void>, lease: PooledLease): Promise<boolean> {
+  await send(lease, 'BEGIN')
+  const texts: string[] = []
+  const stopNoting = noteTexts(lease.connection, texts)
+  try {
+    await hooks(lease.connection as Connection)
+    stopNoting()
+    return await isReadOnly(lease)
+  } catch (error) {
+    if (!CAUSED_BY_TRANSACTION.has(Object(error).code)) throw error
+    return texts.some(text => MENTIONS_READ_ONLY.test(text))
+  } finally {
+    stopNoting()
+    await send(lease, 'ROLLBACK')
+  }
+}
+
+/** Adds the text of each statement on `connection` to `texts`, until the returned function is called. */
+function noteTexts(connection: object, texts: string[]): () => void {
+  const query = Reflect.get(connection, 'query')
+  let isNoting = true
+  // A hook may wrap this method in turn, so it stays in place. The connection is closed after this use.
+  Reflect.set(connection, 'query', function (this: unknown, ...args: unknown[]) {
+    if (isNoting) texts.push(String(Object(args[0]).text ?? args[0]))
+    return query.apply(this, args)
+  })
+  return () => {
+    isNoting = false
+  }
 }
 
 async function isReadOnly(lease: PooledLease): Promise<boolean> {

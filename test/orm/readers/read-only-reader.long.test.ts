@@ -107,8 +107,9 @@ describeRule('a read-only reader with replication', { schema: engine => [PURGE[e
         expect(await inSession(db, () => reader.save(id).then(() => reader.has(id)))).toBe(true)
       })
 
-      test.runIf(kind === 'PostgreSQL')('it writes behind a pooler in session mode, unless it is read-only', async () => {
-        const pooler = await startPgBouncer(servers.url('primary'), { settings: { pool_mode: 'session' } })
+      const modes = kind === 'PostgreSQL' ? ['session'] : []
+      test.each(modes)('it writes behind a pooler in %s mode, unless it is read-only', async mode => {
+        const pooler = await startPgBouncer(servers.url('primary'), { settings: { pool_mode: mode } })
         onTestFinished(() => pooler.close())
         const ofWriter = { ...shared, login: { ...loginAt('primary'), port: +new URL(pooler.url).port } }
 
@@ -129,6 +130,31 @@ describeRule('a read-only reader with replication', { schema: engine => [PURGE[e
         await inSession(db, () => writer.save(newId()))
       })
     })
+
+    const ignoresError = (connection: Connection) => connection.query('SELECT 1 / 0').catch(() => {})
+    const discards = (connection: Connection) => connection.query('DISCARD ALL')
+    // DISCARD ALL would undo Sequelize's time zone.
+    const failInTransaction = { 'ignores an error': ignoresError, ...(name === 'TypeORM' && { 'sends DISCARD ALL': discards }) }
+
+    test.each(engine === 'postgres' ? Object.entries(failInTransaction) : [])(
+      'it writes if its hook %s',
+      async (_, onConnection) => {
+        const { db, reader } = await attached({ onConnection })
+
+        const id = newId()
+        expect(await inSession(db, () => reader.save(id).then(() => reader.has(id)))).toBe(true)
+      },
+    )
+
+    test.each(engine === 'postgres' && !leaksItself ? [SET_READ_ONLY.postgres] : [])(
+      '%s counts after an ignored error',
+      async sql => {
+        const onConnection = (connection: Connection) => ignoresError(connection).then(() => sending(sql)(connection))
+        const { db, reader } = await attached({ onConnection })
+
+        await expect(inSession(db, () => reader.query('DELETE FROM notes'))).rejects.toThrow(READ_ONLY)
+      },
+    )
 
     test('a hook that makes only the replicas read-only does not stop its writes', async () => {
       const onConnection = async (connection: Connection) => {
