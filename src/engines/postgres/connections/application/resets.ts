@@ -82,7 +82,7 @@ export class Resets {
     return pooler.mode === 'session' && tag.resetPlan !== undefined
   }
 
-  /** Resets a connection that stays with its user, and repeats the application's set-up. If that fails, it is cut. */
+  /** Resets a connection that stays with its user, and repeats the application's setup. If that fails, it is cut. */
   async setUpAgain(lease: PooledLease): Promise<void> {
     if (await this.#renew(lease, false).catch(() => false)) return
 
