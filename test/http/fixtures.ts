@@ -39,6 +39,7 @@ interface TestDatabaseOptions extends Pick<SessionContext, 'positionAfter'> {
   readonly store?: TokenStore
   readonly secret?: string | readonly string[]
   readonly clock?: Clock
+  readonly storeTimeoutMs?: number
 }
 
 /** A database whose log is a number. Handlers of the tested servers find their session as `db.pool` would: by scope. */
@@ -56,7 +57,7 @@ export class TestDatabase implements HttpDatabase<TestSession> {
       secret: options.secret ?? SECRET,
       clock: options.clock ?? { ...systemClock, wallNow: () => this.#tick() },
     })
-    const stored = options.store && new StoredPositions(options.store, systemClock, 100)
+    const stored = options.store && new StoredPositions(options.store, systemClock, options.storeTimeoutMs ?? 100)
     this.#context = { codec: this.codec, clock: options.clock ?? systemClock, stored, positionAfter: options.positionAfter }
   }
 

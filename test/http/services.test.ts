@@ -1,15 +1,18 @@
 /** A service that calls others: which tokens go to which server, and which come back. All services are real HTTP servers. */
 import { createServer, type IncomingMessage, request, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { Hono } from 'hono'
-import { afterEach, describe, expect, test } from 'vitest'
+import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { Position } from '../../src/core/position/position.js'
 import { memoryTokenStore } from '../../src/core/store/token-store.js'
 import { ConfigurationError } from '../../src/core/support/errors.js'
-import { betweenServices } from '../../src/http/client/services.js'
+import { betweenServices, type Services } from '../../src/http/client/services.js'
 import { tokenExchange } from '../../src/http/exchange.js'
 import { readYourWrites as onHono } from '../../src/http/hono.js'
 import { readYourWrites } from '../../src/http/node.js'
+import { PATIENCE_MS } from '../support/patience.js'
+import { until } from '../support/until.js'
 import { type Described, TestDatabase, TIMELINE } from './fixtures.js'
 
 const closing: (() => void)[] = []
@@ -53,6 +56,14 @@ async function begin({ user }: { readonly user?: string } = {}) {
     if (req.url === '/write-and-redirect') {
       await there.write()
       return res.writeHead(303, { Location: '/' }).end()
+    }
+    if (req.url === '/write-and-loop') {
+      await there.write()
+      return res.writeHead(303, { Location: '/loop' }).end()
+    }
+    if (req.url === '/write-and-stall') {
+      await there.write()
+      return res.write('the first half')
     }
     if (req.url === '/echo-there') return res.writeHead(307, { Location: '/echo' }).end()
     if (req.url === '/elsewhere') return res.writeHead(302, { Location: `${elsewhere}/` }).end()
@@ -124,7 +135,7 @@ describe("while the token store takes a service's write,", () => {
       await entries.raise(...args)
     }
     await entries.raise(user(), Position.at(TIMELINE, 1n))
-    const db = new TestDatabase({ store: { get: id => entries.get(id), raise } })
+    const db = new TestDatabase({ store: { get: id => entries.get(id), raise }, storeTimeoutMs: PATIENCE_MS })
 
     await run(db, async () => {
       const answer = await betweenServices(db, { origins: [origin] }).fetch(`${origin}/write`, post)
@@ -141,6 +152,80 @@ describe("while the token store takes a service's write,", () => {
   test('the call of a job waits, because there is no response to hold', async () => {
     const events = await eventsOf((db, handler) => db.session(undefined, { user: user() }).run(handler))
     expect(events).toEqual(['stored', 'returned', 'ended'])
+  })
+})
+
+describe("a job's call that waits for a slow token store", () => {
+  /** The store takes the service's write when the test calls `release`. */
+  async function beginJob<T>(work: (services: Services, origin: string) => Promise<T>) {
+    const { origin } = await begin()
+    const entries = memoryTokenStore()
+    await entries.raise('ann', Position.at(TIMELINE, 1n))
+
+    const events: string[] = []
+    let release = () => {}
+    const released = new Promise<void>(resolve => {
+      release = resolve
+    })
+    const raise: typeof entries.raise = async (...args) => {
+      events.push('storing')
+      await released
+      events.push('stored')
+      await entries.raise(...args)
+    }
+    const db = new TestDatabase({ store: { get: id => entries.get(id), raise }, storeTimeoutMs: PATIENCE_MS })
+    const job = db.session(undefined, { user: 'ann' }).run(() => work(betweenServices(db, { origins: [origin] }), origin))
+    return { job: job.finally(() => events.push('returned')), events, release }
+  }
+
+  /** Lets the store answer once the body of the last response is being read ahead, and `signal` has aborted. */
+  async function abortedWhileWaiting(path: string, bodyIsComplete: boolean) {
+    const sent = vi.spyOn(globalThis, 'fetch')
+    onTestFinished(() => sent.mockRestore())
+    const timeout = new AbortController()
+    const { job, events, release } = await beginJob((services, origin) =>
+      services.fetch(`${origin}${path}`, { ...post, signal: timeout.signal }),
+    )
+
+    const isRead = ({ value }: { value?: Response }) => value?.status === 200 && value.bodyUsed
+    await until(() => sent.mock.settledResults.some(isRead), 'the body to be read ahead')
+    if (bodyIsComplete) await new Promise(setImmediate)
+    timeout.abort(new Error('too late'))
+    release()
+    return { response: await job, events }
+  }
+
+  test.each([
+    { path: '/write', endsAt: '/write', redirected: false },
+    { path: '/write-and-redirect', endsAt: '/', redirected: true },
+  ])('keeps the answer to $path, although its timeout passes meanwhile', async ({ path, endsAt, redirected }) => {
+    const { response, events } = await abortedWhileWaiting(path, true)
+
+    expect(response).toMatchObject({ status: 200, type: 'basic', redirected })
+    expect(new URL(response.url).pathname).toBe(endsAt)
+    expect(response.headers.has('Tidemark-Token')).toBe(!redirected)
+    expect(await response.json()).toBeTypeOf('object')
+    expect(events).toEqual(['storing', 'stored', 'returned'])
+  })
+
+  test('still ends a body that has not arrived in time', async () => {
+    const { response } = await abortedWhileWaiting('/write-and-stall', false)
+    await expect(response.text()).rejects.toThrow()
+  })
+
+  test.each<[string, (services: Services, origin: string) => Promise<unknown>]>([
+    ['call()', ({ call }, origin) => call('POST', origin, headers => fetch(`${origin}/write`, { ...post, headers }))],
+    ['a fetch that fails after a redirect', (services, origin) => services.fetch(`${origin}/write-and-loop`, post)],
+  ])('ends only after the store has answered: %s', async (_, work) => {
+    const { job, events, release } = await beginJob(work)
+    const ended = job.catch(() => {})
+    await until(() => events.includes('storing'), 'the store to be asked')
+
+    // Long enough for a call that does not wait to end first. A slow machine cannot fail the test.
+    await Promise.race([ended, sleep(200)])
+    release()
+    await ended
+    expect(events).toEqual(['storing', 'stored', 'returned'])
   })
 })
 

@@ -8,6 +8,7 @@ import { EXPIRED_HEADER, expiredNoteFor } from '../protocol/expired-note.js'
 import { checkHeader, checkOrigins } from '../protocol/origins.js'
 import { mayWrite } from '../request/request-facts.js'
 import { followRedirects, type SendRequest } from './follow-redirects.js'
+import { readWhileWaiting } from './read-while-waiting.js'
 
 export interface ServicesOptions {
   /**
@@ -64,7 +65,8 @@ export function betweenServices(db: { readonly currentSession: Session | undefin
   const allowed = checkOrigins(origins, 'betweenServices')
   checkHeader(header, 'betweenServices')
 
-  const call: Services['call'] = async (method, url, send) => {
+  /** Sends one request. The token store may still lack the service's writes afterwards. */
+  const exchange: Services['call'] = async (method, url, send) => {
     const session = db.currentSession
     if (session === undefined || !allowed.has(new URL(url).origin)) return send({})
     const lookup = session.startLookup()
@@ -83,10 +85,18 @@ export function betweenServices(db: { readonly currentSession: Session | undefin
     }
   }
 
-  const fetch: typeof globalThis.fetch = async (input, init = {}) => {
+  const call: Services['call'] = async (method, url, send) => {
+    const session = db.currentSession
+    if (session === undefined || !allowed.has(new URL(url).origin)) return send({})
+    try {
+      return await exchange(method, url, send)
+    } finally {
+      await waitForStore(session)
+    }
+  }
+
+  const fetchWithTokens = async (url: URL, input: FetchInput, init: RequestInit): Promise<Response> => {
     const request = input instanceof Request ? input : undefined
-    const url = new URL(request?.url ?? String(input))
-    if (db.currentSession === undefined || !allowed.has(url.origin)) return globalThis.fetch(input, init)
     const method = (init.method ?? request?.method ?? 'GET').toUpperCase()
     const redirect = init.redirect ?? request?.redirect ?? 'follow'
     const send = (target: typeof input, own: RequestInit) => (headers: Readonly<Record<string, string>>) => {
@@ -97,20 +107,35 @@ export function betweenServices(db: { readonly currentSession: Session | undefin
     const sent: RequestInit = { ...init, headers: init.headers ?? request?.headers ?? {} }
     // Sending uses up the body of a `Request`. A redirect may need it again.
     const spare = redirect === 'follow' && init.body == null && request?.body != null ? request.clone() : undefined
-    const first = await call(method, url, send(input, sent))
+    const first = await exchange(method, url, send(input, sent))
     if (redirect !== 'follow') return first
-    const step: SendRequest = (next, by, own) => call(by, next, send(next, own))
+    const step: SendRequest = (next, by, own) => exchange(by, next, send(next, own))
     const again = { ...sent, body: init.body ?? null, signal: init.signal ?? request?.signal ?? null }
     return followRedirects(first, { url, method, init: again, spare }, step)
+  }
+
+  const fetch: typeof globalThis.fetch = async (input, init = {}) => {
+    const session = db.currentSession
+    const url = new URL(input instanceof Request ? input.url : String(input))
+    if (session === undefined || !allowed.has(url.origin)) return globalThis.fetch(input, init)
+
+    const response = await fetchWithTokens(url, input, init).catch(async (error: unknown) => {
+      await waitForStore(session)
+      throw error
+    })
+    const storing = waitForStore(session)
+    return storing === undefined ? response : readWhileWaiting(response, storing)
   }
 
   return { fetch, call }
 }
 
+type FetchInput = Parameters<typeof globalThis.fetch>[0]
+
 /** Status codes by which a gateway reports that it lost the answer of the service behind it. */
 const ANSWER_LOST = [502, 504]
 
-/** Resolves when the token store has the service's writes, or the response waits for that. Never rejects. */
+/** Adds the service's writes to the session. Never rejects. */
 async function acceptAnswer(session: Session, answer: unknown, header: string, isWrite: boolean): Promise<void> {
   const { headers, status, statusCode } = (answer ?? {}) as Partial<Record<'headers' | 'status' | 'statusCode', unknown>>
   const tokens = listItems(headerValue(headers, header))
@@ -120,12 +145,12 @@ async function acceptAnswer(session: Session, answer: unknown, header: string, i
   if (tokens.length > 0 || (isWrite && isLost)) session.reportWrite(isWrite)
 
   if (shouldSettle(session, tokens)) await session.settleByPrimary()
-  if (!isResponseHeld(session)) await session.storing
 }
 
-/** A store that fails takes over a second. If the call waited too, its own timeout would abort an answer that has arrived. */
-function isResponseHeld({ onStoring, needs }: Session): boolean {
-  return onStoring !== undefined && needs.request?.isOver === false
+/** Resolves when the token store has the service's writes. `undefined`: it has them, or the middleware waits for that. */
+function waitForStore({ storing, onStoring, needs }: Session): Promise<void> | undefined {
+  const isResponseHeld = onStoring !== undefined && needs.request?.isOver === false
+  return isResponseHeld ? undefined : storing
 }
 
 /**
