@@ -61,6 +61,10 @@ async function begin({ user }: { readonly user?: string } = {}) {
       await there.write()
       return res.writeHead(303, { Location: '/loop' }).end()
     }
+    if (req.url === '/write-in-french') {
+      await there.write()
+      res.statusMessage = 'Créé'
+    }
     if (req.url === '/write-and-stall') {
       await there.write()
       return res.write('the first half')
@@ -197,12 +201,13 @@ describe("a job's call that waits for a slow token store", () => {
 
   test.each([
     { path: '/write', endsAt: '/write', redirected: false },
+    { path: '/write-in-french', endsAt: '/write-in-french', redirected: false },
     { path: '/write-and-redirect', endsAt: '/', redirected: true },
   ])('keeps the answer to $path, although its timeout passes meanwhile', async ({ path, endsAt, redirected }) => {
     const { response, events } = await abortedWhileWaiting(path, true)
 
     expect(response).toMatchObject({ status: 200, type: 'basic', redirected })
-    expect(new URL(response.url).pathname).toBe(endsAt)
+    expect(new URL(response.clone().url).pathname).toBe(endsAt)
     expect(response.headers.has('Tidemark-Token')).toBe(!redirected)
     expect(await response.json()).toBeTypeOf('object')
     expect(events).toEqual(['storing', 'stored', 'returned'])
