@@ -5,11 +5,11 @@ import { resetDirect } from '../../engines/postgres/connections/application/rese
 import { sendAndWait } from '../../engines/postgres/driver/driver.js'
 import { OWN_TYPES } from '../../engines/postgres/server/own-types.js'
 import type { Connection, ReadOnlyMode } from './orm-engine.js'
+import { HookTrial } from './postgres-hook-trial.js'
 import { loginSetting } from './postgres-settings.js'
 
 /** PostgreSQL also accepts each prefix of `true` and `yes`. */
 const IS_ON = /^(on|1|t|y)/i
-const MENTIONS_READ_ONLY = /read[\s_]+only/i
 /** The transaction is aborted, or the statement cannot run inside one. */
 const CAUSED_BY_TRANSACTION: ReadonlySet<unknown> = new Set(['25P02', '25001'])
 
@@ -53,33 +53,23 @@ export const READ_ONLY_MODE: ReadOnlyMode = {
  */
 async function isSetInTransaction(hooks: (connection: Connection) => Promise<void>, lease: PooledLease): Promise<boolean> {
   await send(lease, 'BEGIN')
-  const texts: string[] = []
-  const stopNoting = noteTexts(lease.connection, texts)
+  const trial = new HookTrial(lease.connection)
   try {
     await hooks(lease.connection as Connection)
-    stopNoting()
-    return await isReadOnly(lease)
+    trial.stop()
+    return (trial.hasWithheld && trial.setsReadOnly) || (await isReadOnly(lease))
   } catch (error) {
-    if (!CAUSED_BY_TRANSACTION.has(Object(error).code)) throw error
-    return texts.some(text => MENTIONS_READ_ONLY.test(text))
+    if (!trial.hasWithheld && !isCausedByTransaction(error)) throw error
+    return trial.setsReadOnly
   } finally {
-    stopNoting()
+    trial.stop()
     await send(lease, 'ROLLBACK')
   }
 }
 
-/** Adds the text of each statement on `connection` to `texts`, until the returned function is called. */
-function noteTexts(connection: object, texts: string[]): () => void {
-  const query = Reflect.get(connection, 'query')
-  let isNoting = true
-  // A hook may wrap this method in turn, so it stays in place. The connection is closed after this use.
-  Reflect.set(connection, 'query', function (this: unknown, ...args: unknown[]) {
-    if (isNoting) texts.push(String(Object(args[0]).text ?? args[0]))
-    return query.apply(this, args)
-  })
-  return () => {
-    isNoting = false
-  }
+function isCausedByTransaction(error: unknown): boolean {
+  const { code, cause } = Object(error)
+  return CAUSED_BY_TRANSACTION.has(code) || CAUSED_BY_TRANSACTION.has(Object(cause).code)
 }
 
 async function isReadOnly(lease: PooledLease): Promise<boolean> {

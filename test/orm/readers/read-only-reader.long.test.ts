@@ -134,7 +134,22 @@ describeRule('a read-only reader with replication', { schema: engine => [PURGE[e
     const ignoresError = (connection: Connection) => connection.query('SELECT 1 / 0').catch(() => {})
     const discards = (connection: Connection) => connection.query('DISCARD ALL')
     // DISCARD ALL would undo Sequelize's time zone.
-    const failInTransaction = { 'ignores an error': ignoresError, ...(name === 'TypeORM' && { 'sends DISCARD ALL': discards }) }
+    const inTurn =
+      (...texts: string[]) =>
+      async (connection: Connection) => {
+        for (const text of texts) await sending(text)(connection)
+      }
+    const failInTransaction = {
+      'ignores an error': ignoresError,
+      'turns read-only mode off, and ignores an error': inTurn('SET default_transaction_read_only TO off', 'SELECT 1 / 0'),
+      'shows read-only mode, and ignores an error': inTurn('SHOW transaction_read_only', 'SELECT 1 / 0'),
+      'has a transaction of its own': inTurn('BEGIN', 'SELECT 1', 'COMMIT'),
+      async 'ignores an error, and would wrap the next one'(connection: Connection) {
+        await ignoresError(connection)
+        await connection.query('SELECT 1').catch(cause => Promise.reject(new Error('no set-up', { cause })))
+      },
+      ...(name === 'TypeORM' && { 'sends DISCARD ALL': discards }),
+    }
 
     test.each(engine === 'postgres' ? Object.entries(failInTransaction) : [])(
       'it writes if its hook %s',
@@ -153,6 +168,24 @@ describeRule('a read-only reader with replication', { schema: engine => [PURGE[e
         const { db, reader } = await attached({ onConnection })
 
         await expect(inSession(db, () => reader.query('DELETE FROM notes'))).rejects.toThrow(READ_ONLY)
+      },
+    )
+
+    const withOwnTransaction = [
+      ['BEGIN', SET_READ_ONLY.postgres, 'COMMIT'],
+      ['BEGIN', '/* done */ END', SET_READ_ONLY.postgres],
+      [`BEGIN; ${SET_READ_ONLY.postgres}; COMMIT`],
+      ['BEGIN; SET SESSION CHARACTERISTICS AS TRANSACTION READ ONLY; COMMIT; BEGIN', 'COMMIT'],
+    ]
+
+    test.each(engine === 'postgres' && !leaksItself ? withOwnTransaction.map(texts => ({ texts })) : [])(
+      'a hook with $texts makes the reader read-only, but not the writer',
+      async ({ texts }) => {
+        const { db, writer, reader } = await attached({ onConnection: inTurn(...texts) })
+        await expect(inSession(db, () => reader.query('DELETE FROM notes'))).rejects.toThrow(READ_ONLY)
+
+        // A pooler hands out its sessions in turn.
+        for (let i = 0; i < 10; i++) await inSession(db, () => writer.save(newId()))
       },
     )
 
