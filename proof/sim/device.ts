@@ -5,6 +5,8 @@ import { type TokenCarrier, tokenCarrier } from './token-carrier.js'
 export class Device {
   readonly plan: DevicePlan
   readonly carrier: TokenCarrier
+  /** Whether a router has got another user's token from this device. */
+  hasSentOtherUser = false
   /** Settles when all requests have been answered. */
   #all: Promise<unknown> = Promise.resolve()
   /** Settles when the last request that must run alone has been answered. */

@@ -101,7 +101,10 @@ async function serve(step: RequestStep, device: Device, world: SimWorld, arrived
   }
   const noted: Noted[] = []
   const underWay: Promise<void>[] = []
-  const hasOtherUser = step.forged === 'of-another-user' && arrived.forged !== undefined
+  const sendsOtherUser = step.forged === 'of-another-user' && arrived.forged !== undefined
+  // A merged token of an earlier request passes that floor on to the client's tokens, in the form of a redirect's.
+  const hasOtherUser = sendsOtherUser || (device.hasSentOtherUser && session.causal.floors.redirect !== undefined)
+  device.hasSentOtherUser ||= sendsOtherUser
   let isUnaided = false
   void session.startLookup()?.then(() => {
     isUnaided = session.history.uncertain
