@@ -73,6 +73,8 @@ test.each([
   [1330197, "a quorum serves a client with another user's token while the primary is down"],
   [1330302, 'a stray is promoted after a process has chosen its primary, but before its start has ended'],
   [129000019, 'a precaution makes a read `latest` by table, and its replica lacks a write to another table'],
+  [283, "a fork's token passes the floor for another user on to the next request, while there is no primary"],
+  [1719, "a clock is set back during a failover, and an object's floor is a position of the old primary"],
 ])('seed %i: %s', async seed => {
   const { violations, operations } = await playSchedule(STORED.find(each => each.seed === seed))
   expect(violations).toEqual([])

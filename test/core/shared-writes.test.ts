@@ -151,6 +151,24 @@ describe('a failover', () => {
     expect([await read(early), await readObject()]).toMatchObject([untold, untold])
   })
 
+  test('that loses the write is not reported to a reader whose clock was set back', async () => {
+    const { cluster, simulation, during, pass, open, write, read } = await sharedWorld()
+    const clock = simulation.clock('late')
+    const session = (await open('late', { clock, store: undefined })).session()
+    for (const replica of ['b', 'c']) cluster.cut('a', replica)
+    await write()
+    await during(() => session.includeWritesTo('doc'))
+    expect(await read(session)).toMatchObject(SEEN)
+
+    clock.jumpWall(-60_000)
+    cluster.crash('a')
+    cluster.resumeReplay('b')
+    cluster.promote('b')
+    await pass(5_000)
+
+    expect(await read(session)).toMatchObject({ value: undefined, guarantee: 'read-your-writes', possiblyLost: false })
+  })
+
   test('that loses the write during a read on a replica is not reported either', async () => {
     const { cluster, during, pass, writer, reader, write } = await sharedWorld()
     cluster.cut('a', 'b')

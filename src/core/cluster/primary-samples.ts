@@ -35,8 +35,11 @@ export class PrimarySamples {
     cluster.onChange(() => this.#sample())
   }
 
-  /** The oldest known position of the present primary that was sampled after `time`, in milliseconds since 1970. */
-  after(time: number): Position | undefined {
+  /**
+   * The oldest known position of the present primary that was sampled after `time`, in milliseconds since 1970. `queried` is a
+   * position that the caller has got after that time. It stands in if the clock was set back, but a failover ends it like a sample.
+   */
+  after(time: number, queried?: Position): Position | undefined {
     const samples = this.#samples
     let low = 0
     let high = samples.length
@@ -47,7 +50,10 @@ export class PrimarySamples {
       else high = middle
     }
 
-    const position = samples[low]?.position
+    return this.#ifPresent(samples[low]?.position) ?? this.#ifPresent(queried)
+  }
+
+  #ifPresent(position: Position | undefined): Position | undefined {
     return position?.entries.every(({ lineage }) => this.#cluster.isWritten(lineage)) ? position : undefined
   }
 

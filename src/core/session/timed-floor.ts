@@ -16,7 +16,8 @@ import type { Position } from '../position/position.js'
 import { EMPTY_HISTORY, type History, joinHistories, UNCERTAIN_HISTORY } from '../token/history.js'
 import type { ObjectFloor } from './object-floor.js'
 
-export type PositionAfter = (time: number) => Position | undefined
+/** See `PrimarySamples.after`. */
+export type PositionAfter = (time: number, queried?: Position) => Position | undefined
 
 /** What a floor with included objects stands for. If the positions of both parts are known, they replace the time. */
 interface Parts {
@@ -52,7 +53,8 @@ export class TimedFloor {
 
   /** `undefined`: no position is known to include the writes. */
   get floor(): Position | undefined {
-    return this.#positionOfParts ?? this.#positionAfter?.(this.before) ?? this.#queriedPosition
+    const queried = this.#queriedPosition
+    return this.#positionOfParts ?? (this.#positionAfter === undefined ? queried : this.#positionAfter(this.before, queried))
   }
 
   get #positionOfParts(): Position | undefined {
