@@ -82,8 +82,11 @@ describeRule('with failoverWaitMs, only a write or transaction in flight fails',
 
   test('a read in flight is retried, and a write in flight is not', async () => {
     const statements: string[] = []
+    // On MySQL, a list of views that has failed in an earlier outage is not read again for a second. Until then, a client's read
+    // may reach the application's code, and is not retried.
+    await using withoutOutage = await open()
 
-    await table.each(async (cell, together) => {
+    await withoutOutage.each(async (cell, together) => {
       const id = newId()
       const write = `INSERT INTO orders SELECT ${id} + count(*) FROM logins`
       statements.push(write, lookUp(id))
