@@ -1,5 +1,5 @@
 /** Counts the calls of Tidemark's functions with V8's precise coverage. */
-import { readFileSync } from 'node:fs'
+import { readdirSync, readFileSync } from 'node:fs'
 import type { Profiler } from 'node:inspector'
 import { Session } from 'node:inspector/promises'
 import type { FunctionCalls } from '../protocol.js'
@@ -34,9 +34,9 @@ export class CallCounter {
 
       return [...functions.values()].map(({ functionName, ranges }) => {
         const { startOffset, endOffset, count } = ranges[0]!
-        const module = modules.findLast(({ index }) => index < startOffset)
+        const module = modules.findLast(({ index }) => index < startOffset)?.[1] ?? moduleThatExports(functionName)
         return {
-          file: module === undefined ? url.slice(BUNDLE.length) : `src/${module[1]}.ts`,
+          file: module === undefined ? url.slice(BUNDLE.length) : `src/${module}.ts`,
           name: functionName || source.slice(startOffset, endOffset).replace(/\s+/g, ' ').slice(0, EXCERPT_LENGTH),
           calls: count / operations,
         }
@@ -55,4 +55,13 @@ export class CallCounter {
       if (range.count > 0) totals.set(key, coverage)
     }
   }
+}
+
+/** For a chunk's first module, whose comment the bundler drops together with a constant that it has inlined. */
+function moduleThatExports(name: string): string | undefined {
+  const compiled = new URL('../', BUNDLE)
+  const exportsIt = (file: string) => readFileSync(new URL(file, compiled), 'utf8').includes(`export function ${name}(`)
+
+  const files = readdirSync(compiled, { recursive: true, encoding: 'utf8' })
+  return files.find(file => file.endsWith('.js') && exportsIt(file))?.slice(0, -'.js'.length)
 }
