@@ -33,7 +33,7 @@ export function headroom({ habits }) {
 }
 
 export function polling({ rows }) {
-  const ofCore = name => percent(rows.find(row => row.engine === 'PostgreSQL' && row.guarantee === name).cpuMs / 1_000, 1)
+  const ofCore = name => percent(rows.find(row => row.engine === 'PostgreSQL' && row.guarantee === name).cpuMs / 1_000, 2)
   return [
     `On PostgreSQL, [each process costs the primary](../bench/README.md#polling-overhead) about ${ofCore('read-your-writes')} of a core`,
     `with sessions, and ${ofCore('commit-wait')} with commit wait.`,
