@@ -213,6 +213,22 @@ describe("a job's call that waits for a slow token store", () => {
     expect(events).toEqual(['storing', 'stored', 'returned'])
   })
 
+  test('keeps a body that the callback of call() has read, although its timeout passes meanwhile', async () => {
+    const timeout = new AbortController()
+    const { job, events, release } = await beginJob(({ call }, origin) =>
+      call('POST', origin, async headers => {
+        const response = await fetch(`${origin}/write`, { ...post, headers, signal: timeout.signal })
+        return { headers: response.headers, body: await response.json() }
+      }),
+    )
+    await until(() => events.includes('storing'), 'the store to be asked')
+    timeout.abort(new Error('too late'))
+    release()
+
+    expect((await job).body).toBeTypeOf('object')
+    expect(events).toEqual(['storing', 'stored', 'returned'])
+  })
+
   test('still ends a body that has not arrived in time', async () => {
     const { response } = await abortedWhileWaiting('/write-and-stall', false)
     await expect(response.text()).rejects.toThrow()
