@@ -8,7 +8,7 @@ import { Notifier } from './notifier.js'
 import { albumRoutes, notReadyPage, sharingRoutes } from './routes.js'
 
 export async function createApp(config: TidemarkConfig, replicaUrl: string, port = 0) {
-  const db = await tidemark(config)
+  const db = await tidemark({ ...config, guarantee: 'read-your-writes' })
   const notifier = new Notifier(replicaUrl)
 
   const app = express()

@@ -52,7 +52,9 @@ export class Backend {
 
     let policy: TidemarkPolicy | undefined
     try {
-      policy = await TidemarkPolicy.start(preset, each => engine.open({ ...withSessions, preset: each }))
+      policy = await TidemarkPolicy.start(preset, each =>
+        engine.open({ ...withSessions, guarantee: 'read-your-writes', preset: each }),
+      )
       const withCommitWait = await engine.open({ ...SETTINGS, ...COMMIT_WAIT_CONFIG, nodes: ofCommitWait.nodes })
       return new Backend(clusters, policy, withCommitWait, demoEngine(engine.name))
     } catch (error) {

@@ -42,6 +42,7 @@ export class RegionPolicies {
     const db = await tidemark({
       // Databases of one name would share their statistics.
       name: PLACES[region].city,
+      guarantee: 'read-your-writes',
       waitForCatalog: true,
       region,
       regions: Object.fromEntries(REGIONS.map(each => [each, named(each, addresses[each]!)])),
