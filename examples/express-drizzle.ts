@@ -14,7 +14,7 @@ const photos = pgTable('photos', {
 })
 
 export async function createApp(config: TidemarkConfig, port = 0) {
-  const db = await tidemark(config)
+  const db = await tidemark({ ...config, guarantee: 'read-your-writes' })
   const orm = drizzle({ client: db.pool })
 
   const app = express()

@@ -17,7 +17,7 @@ declare module 'express-session' {
 const DAY_MS = 24 * 60 * 60 * 1_000
 
 export async function createApp(config: TidemarkConfig, port = 0) {
-  const db = await tidemark(config)
+  const db = await tidemark({ ...config, guarantee: 'read-your-writes' })
   const store = new (loginStore(login))({ pool: db.pool, disableTouch: true })
 
   const app = express()

@@ -9,7 +9,7 @@ interface Database {
 }
 
 export async function createApp(config: TidemarkConfig, port = 0) {
-  const db = await tidemark(config)
+  const db = await tidemark({ ...config, guarantee: 'read-your-writes' })
   const kysely = new Kysely<Database>({ dialect: new PostgresDialect({ pool: db.pool }) })
 
   const app = fastify()

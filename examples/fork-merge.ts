@@ -7,7 +7,7 @@ export interface Report {
 }
 
 export async function run(config: TidemarkConfig, branches = 8): Promise<Report> {
-  const db = await tidemark(config)
+  const db = await tidemark({ ...config, guarantee: 'read-your-writes' })
   try {
     const session = db.session()
     const insert = "insert into photos (author, caption) values ('ada', $1) returning id"

@@ -7,7 +7,7 @@ import { readYourWrites } from 'tidemark/hono'
 import { type TidemarkConfig, tidemark } from 'tidemark/postgres'
 
 export async function createApp(config: TidemarkConfig, port = 0) {
-  const db = await tidemark(config)
+  const db = await tidemark({ ...config, guarantee: 'read-your-writes' })
 
   const app = new Hono()
   app.use(readYourWrites(db, { user: userOf }))

@@ -8,7 +8,7 @@ import { readYourWrites } from 'tidemark/koa'
 import { type TidemarkConfig, tidemark } from 'tidemark/postgres'
 
 export async function createApp(config: TidemarkConfig, port = 0) {
-  const db = await tidemark(config)
+  const db = await tidemark({ ...config, guarantee: 'read-your-writes' })
   const photos = knex({ client: 'pg', connectionPool: db.pool })
 
   const routes: Record<string, (ctx: Context) => Promise<void>> = {

@@ -22,7 +22,7 @@ const PhotoEntity = new EntitySchema<Photo>({
 
 export async function createApp({ primary, ...options }: TidemarkConfig & { primary: string }, port = 0) {
   const orm = new DataSource({ type: 'postgres', url: primary, entities: [PhotoEntity] })
-  const db = await attach(orm, options)
+  const db = await attach(orm, { ...options, guarantee: 'read-your-writes' })
   await orm.initialize()
   const photos = orm.getRepository(PhotoEntity)
   const newestFirst = { order: { id: 'desc' }, take: 20 } as const

@@ -45,7 +45,7 @@ async function work(db: Tidemark, { photoId, token }: Job): Promise<string> {
 // job with a write, so its later reads include everything that was committed before.
 
 export async function run(config: TidemarkConfig, jobs = 10): Promise<string[]> {
-  const db = await tidemark(config)
+  const db = await tidemark({ ...config, guarantee: 'read-your-writes' })
   try {
     const queue = new Queue()
     for (let i = 0; i < jobs; i++) await postPhoto(db, queue, `photo ${i}`)

@@ -22,7 +22,7 @@ export async function run(config: TidemarkConfig, deadlineMs = 50): Promise<stri
     report.push(`served by ${rung}: ${guarantee}`)
   }
   subscribe('tidemark:read', onRead)
-  const db = await tidemark({ ...config, ladder: patient })
+  const db = await tidemark({ ...config, guarantee: 'read-your-writes', ladder: patient })
   try {
     const session = db.session()
     await session.query("insert into photos (author, caption) values ('ada', 'new')")

@@ -16,7 +16,7 @@ interface Job {
 
 /** Stores the photos. Only other services call it, so it knows no users and accepts the token of any user. */
 async function startPhotos(config: TidemarkConfig, queue: PgBoss) {
-  const db = await tidemark(config)
+  const db = await tidemark({ ...config, guarantee: 'read-your-writes' })
   const app = express().use(express.json()).use(readYourWrites(db))
 
   app.post('/photos', async (req, res) => {
@@ -36,7 +36,7 @@ async function startPhotos(config: TidemarkConfig, queue: PgBoss) {
 
 /** Serves browsers. It reads photos from the database, and calls the other service for everything else. */
 async function startWeb(config: TidemarkConfig, photos: string, port: number) {
-  const db = await tidemark(config)
+  const db = await tidemark({ ...config, guarantee: 'read-your-writes' })
   const services = betweenServices(db, { origins: [photos] })
   const app = express()
     .use(express.urlencoded())
@@ -67,7 +67,7 @@ async function startWeb(config: TidemarkConfig, photos: string, port: number) {
 
 /** Runs the jobs, and reports whether each job found its photo. */
 async function startWorker(config: TidemarkConfig, queue: PgBoss, done: (found: boolean) => void) {
-  const db = await tidemark(config)
+  const db = await tidemark({ ...config, guarantee: 'read-your-writes' })
   await queue.work<Job>(QUEUE, { pollingIntervalSeconds: 0.5, batchSize: 10 }, async jobs => {
     for (const { data } of jobs) {
       const session = db.session(data.token)

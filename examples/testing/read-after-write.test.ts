@@ -34,6 +34,7 @@ beforeAll(async () => {
   db = await tidemark({
     primary: cluster.url('primary'),
     replicas: [cluster.url('replica-1')],
+    guarantee: 'read-your-writes',
     secret: 'of this test only',
     waitForCatalog: true,
   })

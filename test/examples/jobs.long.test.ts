@@ -79,7 +79,7 @@ async function expectOnlyControlMisses(request: () => Promise<void>, recipe: Han
 }
 
 test('with sessions, a job finds its row without a session or with the token, but not in a new session', async () => {
-  const open = () => tidemark({ ...config, secret: SECRET })
+  const open = () => tidemark({ ...config, guarantee: 'read-your-writes', secret: SECRET })
   const [web, db] = [await open(), await open()]
   onTestFinished(() => web.close().then(() => db.close()))
   const request = () => web.session().run(() => order(web.pool, () => web.currentSession!.token()))

@@ -22,7 +22,7 @@ let id = 0
 function open(): Promise<Tidemark> {
   const patient = { ...NEVER_STUCK, storeTimeoutMs: PATIENCE_MS, pollTimeoutMs: PATIENCE_MS, logger: { warn() {} } }
   const servers = { primary: cluster.url('primary'), replicas: cluster.url('replica-1') }
-  return tidemark({ ...patient, ...servers, secret: SECRET, store: postgresTokenStore() })
+  return tidemark({ ...patient, ...servers, guarantee: 'read-your-writes', secret: SECRET, store: postgresTokenStore() })
 }
 
 function serve(db: Tidemark): Server {

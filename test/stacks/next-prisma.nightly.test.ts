@@ -60,7 +60,7 @@ async function buildAndServe(editConfig: (code: string) => string): Promise<Serv
   await project.run('next', ['build'], { DATABASE: JSON.stringify(placeholders) })
 
   const [primary, ...replicas] = cluster.urls
-  const DATABASE = JSON.stringify({ primary, replicas, secret: SECRET, pollTimeoutMs: 30_000 })
+  const DATABASE = JSON.stringify({ primary, replicas, guarantee: 'read-your-writes', secret: SECRET, pollTimeoutMs: 30_000 })
   return serve(project, [join(project.modules, 'next/dist/bin/next'), 'start', '--hostname', '127.0.0.1'], { DATABASE })
 }
 

@@ -115,7 +115,7 @@ type Site = (visits: readonly Visit[]) => Promise<number>
 async function adopt(origin: string, rows: unknown, useReplicas: boolean): Promise<Site> {
   const urls = { primary: servers.cluster.url('primary'), replicas: [servers.cluster.url(REPLICA)] }
   // A busy machine must not make the replica unusable.
-  await command(origin, '/recipe', { ...urls, secret: SECRET, useReplicas, pollTimeoutMs: 30_000 })
+  await command(origin, '/recipe', { ...urls, guarantee: 'read-your-writes', secret: SECRET, useReplicas, pollTimeoutMs: 30_000 })
   const author = new Browser(origin)
   await author.post(`/events/${++lastId}?transaction`, {})
   return async visits => {

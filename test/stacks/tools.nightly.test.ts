@@ -38,7 +38,7 @@ afterAll(async () => {
 })
 
 function configOf({ urls: [primary, ...replicas] }: Cluster): string {
-  return JSON.stringify({ primary, replicas, secret: SECRET, pollTimeoutMs: 30_000 })
+  return JSON.stringify({ primary, replicas, guarantee: 'read-your-writes', secret: SECRET, pollTimeoutMs: 30_000 })
 }
 
 async function pauseReplica(of = cluster): Promise<void> {

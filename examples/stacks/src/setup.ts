@@ -6,7 +6,7 @@ const { REPLICA_URL, TIDEMARK_SECRET, GUARANTEE, PORT } = process.env
 
 export const options = {
   replicas: REPLICA_URL!.split(' '),
-  ...(GUARANTEE === 'latest' ? { guarantee: 'latest' as const } : { secret: TIDEMARK_SECRET }),
+  ...(GUARANTEE !== 'latest' && { guarantee: 'read-your-writes' as const, secret: TIDEMARK_SECRET }),
 }
 
 /** Replace this with your authentication. An empty text means: no user. */

@@ -69,7 +69,7 @@ async function withDrizzle(servers: Servers): Promise<Shop> {
   }
 }
 
-const KEEP_ROUTING = { ...PATIENT, secret: SECRET, keepRouting: true }
+const KEEP_ROUTING = { ...PATIENT, guarantee: 'read-your-writes', secret: SECRET, keepRouting: true } as const
 
 const loginOf = (servers: Servers, node?: string) => ({ ...servers.login(node), username: servers.login().user })
 

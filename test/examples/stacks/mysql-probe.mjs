@@ -12,6 +12,7 @@ const db = await tidemark({
     { name: 'primary', url: PRIMARY_URL },
     { name: 'replica', url: REPLICA_URL },
   ],
+  guarantee: 'read-your-writes',
   secret: 'a secret of the tests of the stacks',
   ladder: [replica({ maxLagMs: 600_000 }), primary()],
   pollTimeoutMs: 30_000,

@@ -14,6 +14,7 @@ const { tidemark } = await import(`tidemark/${ENGINE}`)
 const db = await tidemark({
   primary: PRIMARY_URL,
   replicas: [REPLICA_URL],
+  guarantee: 'read-your-writes',
   secret: 'a secret of the tests of the stacks',
   ladder: [replica({ maxLagMs: 600_000 }), primary()],
   pollTimeoutMs: 30_000,

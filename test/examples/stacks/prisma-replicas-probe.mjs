@@ -13,6 +13,7 @@ const PATIENT = { maxWait: 30_000, timeout: 30_000 }
 const db = await tidemark({
   primary: process.env.PRIMARY_URL,
   replicas: [process.env.REPLICA_URL],
+  guarantee: 'read-your-writes',
   secret: 'a secret of the tests of the stacks',
   ladder: [fastest({ maxLagMs: 600_000 })],
   pollTimeoutMs: 30_000,

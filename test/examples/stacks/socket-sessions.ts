@@ -20,6 +20,7 @@ export function testSocketSessions(given: () => { example: InstalledExample; pri
     const db = await tidemark({
       primary,
       waitForCatalog: true,
+      guarantee: 'read-your-writes',
       secret: 'a secret of the sockets’ tests',
       logger: { warn: line => warnings.push(line) },
     })

@@ -10,7 +10,12 @@ assert.throws(() => require.resolve('mysql2'), { code: 'MODULE_NOT_FOUND' })
 assert.equal(require.cache[require.resolve('pg')], undefined, 'the entry points load no driver')
 
 const [primary, ...replicas] = process.argv.slice(2)
-const options = { replicas, ladder: [fastest({ maxLagMs: 3_600_000 })], secret: 'of this check only' }
+const options = {
+  replicas,
+  ladder: [fastest({ maxLagMs: 3_600_000 })],
+  guarantee: 'read-your-writes',
+  secret: 'of this check only',
+}
 
 async function checkRouting(db, query) {
   const read = session => session.run(() => query('select caption from photos'))

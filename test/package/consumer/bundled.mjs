@@ -5,7 +5,7 @@ import { prometheus } from 'tidemark/observe'
 import { Tidemark, tidemark } from 'tidemark/postgres'
 import { startProxy } from 'tidemark/proxy'
 
-const config = { nodes: process.argv.slice(2), secret: 'of this check only', waitForCatalog: true }
+const config = { nodes: process.argv.slice(2), guarantee: 'read-your-writes', secret: 'of this check only', waitForCatalog: true }
 
 async function run(db) {
   const session = db.session()

@@ -7,7 +7,7 @@ import { tidemark } from 'tidemark/postgres'
 const [primary, ...replicas] = process.argv.slice(2)
 // However long this check takes, the replica does not count as stuck.
 const ladder = [fastest({ maxLagMs: 3_600_000 })]
-const config = { primary, replicas, ladder, secret: 'of this check only' }
+const config = { primary, replicas, ladder, guarantee: 'read-your-writes', secret: 'of this check only' }
 const [one, other] = await Promise.all([tidemark(config), tidemark(config)])
 try {
   const caption = process.cwd()

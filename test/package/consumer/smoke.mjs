@@ -12,7 +12,13 @@ await cluster.caughtUp()
 await cluster.lag('replica-1', 600_000)
 // However long this check takes, the replica does not count as stuck.
 const ladder = [fastest({ maxLagMs: 3_600_000 })]
-const db = await tidemark({ nodes: [...cluster.urls], ladder, secret: 'of this check only', waitForCatalog: true })
+const db = await tidemark({
+  nodes: [...cluster.urls],
+  ladder,
+  guarantee: 'read-your-writes',
+  secret: 'of this check only',
+  waitForCatalog: true,
+})
 
 const post = async caption => {
   await db.pool.query('insert into photos values ($1)', [caption])
