@@ -15,7 +15,7 @@ export async function withPaths(use) {
     await cluster.query('primary', SCHEMA)
     await cluster.caughtUp()
     const nodes = cluster.nodes.map(name => ({ name, url: cluster.url(name) }))
-    db = await tidemark({ nodes, pool: POOL, secret: 'a secret for benchmarks only' })
+    db = await tidemark({ guarantee: 'read-your-writes', nodes, pool: POOL, secret: 'a secret for benchmarks only' })
     const pathOf = ([node, run]) => [() => run(plain[node]), () => db.session().run(() => run(db.pool))]
     const paths = Object.fromEntries(Object.entries(OPERATIONS).map(([name, operation]) => [name, pathOf(operation)]))
     // Until Tidemark has looked the tables up, the primary serves all reads.

@@ -35,7 +35,11 @@ export async function run({ quick, progress }) {
 
 async function measure(cluster, forMs) {
   const [{ file }] = await cluster.query('primary', "SELECT pg_read_file('postmaster.pid') AS file")
-  const db = await tidemark({ nodes: cluster.nodes.map(node => cluster.url(node)), secret: 'of this benchmark only' })
+  const db = await tidemark({
+    guarantee: 'read-your-writes',
+    nodes: cluster.nodes.map(node => cluster.url(node)),
+    secret: 'of this benchmark only',
+  })
   let pages = 0
   const isOnReplica = async () => {
     const table = TABLES[pages++ % TABLES.length]

@@ -8,9 +8,9 @@ import { SECRET } from './support/database.js'
 const primary = process.env.A_VARIABLE_THAT_IS_NOT_SET
 
 test.each([
-  ['PostgreSQL', () => postgres({ primary, secret: SECRET })],
+  ['PostgreSQL', () => postgres({ guarantee: 'read-your-writes', primary, secret: SECRET })],
   ['a region', () => postgres({ region: 'eu', regions: { eu: { primary } }, secret: SECRET })],
-  ['MySQL', () => mysql({ primary, secret: SECRET })],
+  ['MySQL', () => mysql({ guarantee: 'read-your-writes', primary, secret: SECRET })],
   ['the proxy', () => startProxy({ primary })],
 ])('the primary of %s is refused if its environment variable is not set', async (_, open) => {
   await expect(open()).rejects.toThrow(/primary/)

@@ -22,7 +22,12 @@ import { openTelemetry, prometheus } from '../src/observe/index.js'
 import { redisCacheStore, redisTokenStore } from '../src/stores/redis/index.js'
 import { checkHistory, HistoryRecorder, startCluster } from '../src/testing/index.js'
 
-const config = { primary: 'postgres://a@127.0.0.1:1/a', secret: 'of these tests only, long enough', logger: { warn: () => {} } }
+const config = {
+  guarantee: 'read-your-writes',
+  primary: 'postgres://a@127.0.0.1:1/a',
+  secret: 'of these tests only, long enough',
+  logger: { warn: () => {} },
+}
 const db = Tidemark.open(config)
 db.ready.catch(() => {})
 afterAll(() => db.close())

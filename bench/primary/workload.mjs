@@ -4,7 +4,12 @@ export const OWNERS = 500
 export const ownerOf = row => `u${row % OWNERS}`
 
 /** A pause between two turns must not let the monitor rest. The log would only warn of the other pools' modes. */
-export const SESSIONS = { secret: 'a secret for benchmarks only', idleAfterMs: 60_000, logger: { warn() {} } }
+export const SESSIONS = {
+  guarantee: 'read-your-writes',
+  secret: 'a secret for benchmarks only',
+  idleAfterMs: 60_000,
+  logger: { warn() {} },
+}
 
 /** `connecting` resolves to a checked-out connection. Each statement is a list of arguments for its `query`. */
 export async function transaction(connecting, ...statements) {

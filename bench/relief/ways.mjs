@@ -92,7 +92,7 @@ export async function library([primary, ...replicas], options) {
 }
 
 export async function sessions(urls, options) {
-  const way = await library(urls, { secret: SECRET, ...options })
+  const way = await library(urls, { guarantee: 'read-your-writes', secret: SECRET, ...options })
   return { ...way, middleware: readYourWrites(way.db, { user: userOf }) }
 }
 

@@ -32,7 +32,9 @@ async function attachTo(knex: Knex): Promise<Tidemark> {
     replicas: [config.replica],
     useReplicas: !config.isDryRun,
     ...ATTACH_OPTIONS,
-    ...(config.mode === 'commit wait' ? { guarantee: 'commit-wait' } : { secret: randomBytes(32).toString('hex') }),
+    ...(config.mode === 'commit wait'
+      ? { guarantee: 'commit-wait' }
+      : { guarantee: 'read-your-writes', secret: randomBytes(32).toString('hex') }),
     ...(config.redis !== undefined && { store: await redisStore(config.redis) }),
   })
 }
@@ -40,6 +42,7 @@ async function attachTo(knex: Knex): Promise<Tidemark> {
 async function openTwoPools(knex: Knex): Promise<Tidemark> {
   const { tidemark } = await import('tidemark/postgres')
   const db = await tidemark({
+    guarantee: 'read-your-writes',
     primary: config.primary,
     replicas: [config.replica],
     secret: randomBytes(32).toString('hex'),

@@ -44,7 +44,7 @@ export interface ParityEngine {
 }
 
 export const MODES = {
-  sessions: { secret: 'a secret that only the tests know' },
+  sessions: { guarantee: 'read-your-writes', secret: 'a secret that only the tests know' },
   latest: { guarantee: 'latest' },
   'commit wait': { guarantee: 'commit-wait' },
 } as const

@@ -117,7 +117,14 @@ export class Shop {
       : { pollTimeoutMs: PATIENCE_MS }
     // Otherwise the machine's speed would decide whether a database has become idle while the other rows were opening.
     const idleAfterMs = LONG_TIMEOUT_MS
-    return { name: `shop-${this.servers.newId()}`, secret: SECRET, logger: QUIET, ...polls, idleAfterMs }
+    return {
+      guarantee: 'read-your-writes',
+      name: `shop-${this.servers.newId()}`,
+      secret: SECRET,
+      logger: QUIET,
+      ...polls,
+      idleAfterMs,
+    }
   }
 
   async #mountMiddleware(db: Tidemark): Promise<void> {

@@ -60,6 +60,7 @@ export class Routers {
   /** Opens one more `Tidemark` object, on the same nodes unless `config` names others. */
   async add(config: Partial<Omit<ToolConfig, 'pool'>> & { readonly pool?: Partial<PoolLimits> }): Promise<ToolDatabase> {
     const db = await this.#target.engine.open({
+      guarantee: 'read-your-writes',
       waitForCatalog: true,
       nodes: this.#target.nodes,
       secret: this.#secret,

@@ -50,7 +50,13 @@ const withOwnToken: Route = async (writer, reader) => {
 }
 
 const withTidemark: Route = async (writer, reader) => {
-  const db = await attach<Tidemark>(writer, { readers: [reader], secret: SECRET, pollTimeoutMs: PATIENCE_MS, logger: QUIET })
+  const db = await attach<Tidemark>(writer, {
+    guarantee: 'read-your-writes',
+    readers: [reader],
+    secret: SECRET,
+    pollTimeoutMs: PATIENCE_MS,
+    logger: QUIET,
+  })
   return { middleware: readYourWrites(db), ready: () => onReplica(() => db.session().run(() => reader('notes').then())) }
 }
 

@@ -37,7 +37,13 @@ async function startGateway(url: string) {
 async function openBehindGateway(cluster: Cluster, open: typeof postgres | typeof mysql) {
   const gateway = await startGateway(cluster.url('primary'))
   // On MySQL, a login that times out could count as a refusal.
-  const options = { secret: SECRET, connectTimeoutMs: 600_000, idleAfterMs: 600_000, logger: { warn() {} } }
+  const options = {
+    guarantee: 'read-your-writes',
+    secret: SECRET,
+    connectTimeoutMs: 600_000,
+    idleAfterMs: 600_000,
+    logger: { warn() {} },
+  }
   const db = await open({ ...options, primary: gateway.url, replicas: [cluster.url('replica-1')] })
   onTestFinished(() => db.close())
 
@@ -89,7 +95,13 @@ async function openBehindPooler(cluster: Cluster, replicaUrl: string) {
   const settings = { server_connect_timeout: 600, query_wait_timeout: 600 }
   const pooler = await startPgBouncer(withPort(cluster.url('primary'), link.port), { settings })
   onTestFinished(() => pooler.close())
-  const options = { secret: SECRET, connectTimeoutMs: 600_000, idleAfterMs: 600_000, logger: { warn() {} } }
+  const options = {
+    guarantee: 'read-your-writes',
+    secret: SECRET,
+    connectTimeoutMs: 600_000,
+    idleAfterMs: 600_000,
+    logger: { warn() {} },
+  }
   const db = await postgres({ ...options, primary: pooler.url, replicas: [replicaUrl] })
   onTestFinished(() => pooler.close().then(() => db.close()))
 

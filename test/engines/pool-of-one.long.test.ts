@@ -31,6 +31,7 @@ function testPoolOfOne(start: () => Promise<Cluster>, openEngine) {
   async function open(replicas = ['replica-1']) {
     const lines: string[] = []
     const pool = await openEngine({
+      guarantee: 'read-your-writes',
       primary: cluster.url('primary'),
       replicas: replicas.map(name => cluster.url(name)),
       secret: SECRET,

@@ -41,6 +41,7 @@ interface Process {
 type Open = (config: Config) => Promise<Process>
 
 const configOf = ({ nodes, balanced = [], ladder }: Config) => ({
+  guarantee: 'read-your-writes',
   ...SHARED,
   ...(ladder && { ladder }),
   secret: SECRET,

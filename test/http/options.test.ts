@@ -13,7 +13,12 @@ import * as websocket from '../../src/http/websocket.js'
 import { errorBudget, openTelemetry, prometheus } from '../../src/observe/index.js'
 import * as prisma from '../../src/orm/prisma.js'
 
-const config = { primary: 'postgres://a@127.0.0.1:1/a', secret: 'of these tests only, long enough', logger: { warn: () => {} } }
+const config = {
+  guarantee: 'read-your-writes',
+  primary: 'postgres://a@127.0.0.1:1/a',
+  secret: 'of these tests only, long enough',
+  logger: { warn: () => {} },
+}
 const db = Tidemark.open({ ...config, guarantee: 'monotonic-reads' })
 db.ready.catch(() => {})
 afterAll(() => db.close())

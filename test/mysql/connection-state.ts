@@ -227,7 +227,7 @@ export function describeConnectionState(flavor: MysqlFlavor, clusterOf: () => Cl
   })
 
   describe('an adapter restores a reset connection with one statement, until the application adds a setup', () => {
-    const OPTIONS = { ...ALONE, secret: SECRET, pollTimeoutMs: PATIENCE_MS, logger: { warn() {} } }
+    const OPTIONS = { guarantee: 'read-your-writes', ...ALONE, secret: SECRET, pollTimeoutMs: PATIENCE_MS, logger: { warn() {} } }
     const setUp = (connection: mysql.Connection) => connection.query("SET @set_up = 'yes'")
 
     async function withTypeorm(url: string) {

@@ -419,7 +419,7 @@ describeEachFlavor('the engine', flavor => {
     })
 
     test('open() takes statements at once', async () => {
-      await using db = Tidemark.open({ primary: cluster.url('primary'), secret: SECRET })
+      await using db = Tidemark.open({ guarantee: 'read-your-writes', primary: cluster.url('primary'), secret: SECRET })
       const author = db.session()
       await author.query('INSERT INTO t VALUES (?, 1)', [++ids])
       expect([await scalar(author, READ, [ids]), author.history.uncertain]).toEqual([1, false])
@@ -493,6 +493,7 @@ describeEachFlavor('the engine', flavor => {
         return mysqlTokenStore()(given)
       }
       db = Tidemark.open({
+        guarantee: 'read-your-writes',
         primary: cluster.url('primary'),
         secret: SECRET,
         store,

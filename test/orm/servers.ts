@@ -71,6 +71,7 @@ export function useServers(engine: Servers['engine'], prepare?: Prepare): Server
       return { ...address, user: username, password: decodeURIComponent(password) }
     },
     options: more => ({
+      guarantee: 'read-your-writes',
       replicas: [cluster.url(REPLICA)],
       secret: SECRET,
       pollTimeoutMs: PATIENCE_MS,

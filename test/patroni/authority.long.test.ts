@@ -37,6 +37,7 @@ describe.skipIf(missing !== undefined)(`with Patroni and HAProxy${missing === un
       // Named otherwise than Patroni names them.
       const nodes = patroni.nodes.map(node => ({ name: nameOf(node), url: patroni.url(node) }))
       const db = await tidemark({
+        guarantee: 'read-your-writes',
         waitForCatalog: true,
         nodes,
         authority,

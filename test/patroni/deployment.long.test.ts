@@ -87,7 +87,7 @@ describe.skipIf(missing !== undefined)(
       units = await Promise.all([1, 2].map(() => startUnit(cli, serversFile(), options)))
       haproxy = await startShippedHaProxy(units)
       const nodes = FOUNDERS.map(name => ({ name, url: patroni.url(name) }))
-      db = await tidemark({ nodes, authority, secret: SECRET, logger: { warn() {} } })
+      db = await tidemark({ guarantee: 'read-your-writes', nodes, authority, secret: SECRET, logger: { warn() {} } })
       application = new Application(db)
       clients = new ProxyClients(withPort(patroni.url(leader), haproxy.port))
     }, TIMEOUT_MS)

@@ -39,7 +39,15 @@ describe.skipIf(patroniMissing !== undefined)(`with Patroni${patroniMissing === 
   /** Nobody is declared the primary. */
   function open(options: Partial<TidemarkConfig> = {}): Promise<Tidemark> {
     const nodes = patroni.nodes.map(name => ({ name, url: patroni.url(name) }))
-    return tidemark({ waitForCatalog: true, nodes, secret: SECRET, pollIntervalMs: 50, logger: { warn: () => {} }, ...options })
+    return tidemark({
+      guarantee: 'read-your-writes',
+      waitForCatalog: true,
+      nodes,
+      secret: SECRET,
+      pollIntervalMs: 50,
+      logger: { warn: () => {} },
+      ...options,
+    })
   }
 
   /** The same reads in another process, which has not seen the change itself and has only the primary's record to go by. */

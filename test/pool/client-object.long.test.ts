@@ -30,6 +30,7 @@ afterEach(() => setup.nothingLeased())
 
 async function open(config: Partial<TidemarkConfig>): Promise<Tidemark> {
   const own = await tidemark({
+    guarantee: 'read-your-writes',
     primary: setup.cluster.url('primary'),
     replicas: [setup.cluster.url('replica-1')],
     secret: 'only for tests, sixteen bytes and more',

@@ -22,7 +22,7 @@ beforeAll(async () => {
   cluster = await startCluster({ replicas: 1 })
   await cluster.query('primary', 'create table photos (id serial primary key, title text not null)')
   await cluster.caughtUp()
-  db = await tidemark({ nodes: [...cluster.urls], secret })
+  db = await tidemark({ guarantee: 'read-your-writes', nodes: [...cluster.urls], secret })
   plain = new pg.Pool({ connectionString: cluster.urls[0]! })
 })
 
@@ -77,7 +77,11 @@ test.each([5, null, undefined, {}, { text: 5 }, { text: null }])(
 
 test('its options lead to the primary, also after a failover', async () => {
   const own = await startCluster({ replicas: 1 })
-  const moving = await tidemark({ nodes: own.nodes.map(name => ({ url: own.url(name), name })), secret })
+  const moving = await tidemark({
+    guarantee: 'read-your-writes',
+    nodes: own.nodes.map(name => ({ url: own.url(name), name })),
+    secret,
+  })
   try {
     const whereOptionsLead = async () => {
       const client = new pg.Client(moving.pool.options)
@@ -101,7 +105,7 @@ test('its options lead to the primary, also after a failover', async () => {
 })
 
 test('every connection that a query gets has been announced by `connect`', async () => {
-  const own = await tidemark({ nodes: [...cluster.urls], secret })
+  const own = await tidemark({ guarantee: 'read-your-writes', nodes: [...cluster.urls], secret })
   try {
     own.pool.on('connect', client => void client.query("set application_name = 'mine'"))
     const names = await Promise.all(
@@ -115,7 +119,7 @@ test('every connection that a query gets has been announced by `connect`', async
 
 test('parsers of the whole pool are for the application, not for Tidemark', async () => {
   const types = { getTypeParser: () => (value: string) => `<${value}>` } as unknown as pg.CustomTypesConfig
-  const own = await tidemark({ nodes: [...cluster.urls], secret, pool: { types } })
+  const own = await tidemark({ guarantee: 'read-your-writes', nodes: [...cluster.urls], secret, pool: { types } })
   try {
     const session = own.session()
     await session.query("insert into photos (title) values ('dusk')")
@@ -146,7 +150,7 @@ test('a client emits "drain" when all its queries have ended', async () => {
 describe('Tidemark.open: a pool at once', () => {
   test('ended right after it was opened, it answers its queries first', async () => {
     for (let i = 0; i < 10; i++) {
-      const own = Tidemark.open({ nodes: [...cluster.urls], secret })
+      const own = Tidemark.open({ guarantee: 'read-your-writes', nodes: [...cluster.urls], secret })
       const answered = own.session().pool.query('select 1 as n')
       await own.pool.end()
       expect((await answered).rows).toEqual([{ n: 1 }])
@@ -154,7 +158,7 @@ describe('Tidemark.open: a pool at once', () => {
   })
 
   test('statements wait until the nodes have been polled', async () => {
-    const own = Tidemark.open({ nodes: [...cluster.urls], secret })
+    const own = Tidemark.open({ guarantee: 'read-your-writes', nodes: [...cluster.urls], secret })
     try {
       const session = own.session()
       const work = [
@@ -178,6 +182,7 @@ describe('Tidemark.open: a pool at once', () => {
     const warnings: string[] = []
     const logger = { warn: (line: string) => void warnings.push(line) }
     const own = await tidemark({
+      guarantee: 'read-your-writes',
       primary: cluster.urls[0]!,
       secret,
       logger,
@@ -201,7 +206,7 @@ describe('Tidemark.open: a pool at once', () => {
   })
 
   test('with one node nothing waits: the connection is under way when the call returns', async () => {
-    const own = Tidemark.open({ primary: cluster.urls[0]!, secret })
+    const own = Tidemark.open({ guarantee: 'read-your-writes', primary: cluster.urls[0]!, secret })
     try {
       const pending = own.pool.query('select 1 as one')
       expect(own.pool.totalCount).toBe(1)
@@ -215,6 +220,7 @@ describe('Tidemark.open: a pool at once', () => {
     const warnings: string[] = []
     const port = await freePort()
     const own = Tidemark.open({
+      guarantee: 'read-your-writes',
       nodes: [`postgres://postgres@127.0.0.1:${port}/postgres`],
       secret,
       logger: { warn: message => warnings.push(message) },
@@ -229,7 +235,7 @@ describe('Tidemark.open: a pool at once', () => {
   })
 
   test('what cannot work is reported at once, or by every statement', async () => {
-    expect(() => Tidemark.open({ secret })).toThrow(ConfigurationError)
+    expect(() => Tidemark.open({ guarantee: 'read-your-writes', secret })).toThrow(ConfigurationError)
     const [one] = cluster.urls
     const own = Tidemark.open({
       nodes: [one!, one!.replace('127.0.0.1', 'localhost')],
@@ -248,7 +254,7 @@ describe('Tidemark.open: a pool at once', () => {
 })
 
 test('a server that is added later belongs to the pool: it serves reads, is set up by listeners, and is counted', async () => {
-  const own = await tidemark({ primary: cluster.urls[0]!, secret, logger: { warn: () => {} } })
+  const own = await tidemark({ guarantee: 'read-your-writes', primary: cluster.urls[0]!, secret, logger: { warn: () => {} } })
   onTestFinished(() => own.close())
   own.pool.on('connect', client => void client.query("set time zone 'Asia/Tokyo'"))
   await own.addNode(cluster.urls[1]!)
@@ -275,7 +281,7 @@ test.each(['a plain pool', 'a session'])('after end() on a client of %s, its con
 describe('connect() in a session', () => {
   const withWrongPassword = (url: string) => Object.assign(new URL(url), { password: 'wrong' }).href
   function poolOf(primary: string, replica: string): pg.Pool {
-    const own = Tidemark.open({ primary, replicas: [replica], secret, logger: { warn: () => {} } })
+    const own = Tidemark.open({ guarantee: 'read-your-writes', primary, replicas: [replica], secret, logger: { warn: () => {} } })
     onTestFinished(() => own.close())
     return own.session().pool
   }
@@ -297,7 +303,10 @@ describe('connect() in a session', () => {
 describe.each(['a plain pool', 'a session'])('with max: 1, %s serves one caller after the other', kind => {
   async function poolOfOne(connectionTimeoutMillis: number): Promise<pg.Pool> {
     const options = { max: 1, connectionTimeoutMillis }
-    const own = kind === 'a session' ? await tidemark({ nodes: [...cluster.urls], secret, pool: options }) : undefined
+    const own =
+      kind === 'a session'
+        ? await tidemark({ guarantee: 'read-your-writes', nodes: [...cluster.urls], secret, pool: options })
+        : undefined
     if (own !== undefined) await warm(own, READ, [''])
     const pool = own?.session().pool ?? new pg.Pool({ connectionString: cluster.urls[0]!, ...options })
     onTestFinished(() => own?.close() ?? pool.end())
@@ -367,7 +376,7 @@ describe.each(['a plain pool', 'a session'])('in %s', kind => {
 })
 
 test("with max: 1 and a replica, the first caller's connection is under way when the call returns", async () => {
-  const own = await tidemark({ nodes: [...cluster.urls], secret, pool: { max: 1 } })
+  const own = await tidemark({ guarantee: 'read-your-writes', nodes: [...cluster.urls], secret, pool: { max: 1 } })
   onTestFinished(() => own.close())
   const pending = own.pool.query('select 1')
   const { totalCount } = own.pool

@@ -14,7 +14,13 @@ beforeAll(async () => {
 afterAll(() => cluster?.close())
 
 async function outputOf(replicas: readonly string[], code: string): Promise<string> {
-  const config = { primary: cluster.url('primary'), replicas, secret: SECRET, pool: { allowExitOnIdle: true } }
+  const config = {
+    guarantee: 'read-your-writes',
+    primary: cluster.url('primary'),
+    replicas,
+    secret: SECRET,
+    pool: { allowExitOnIdle: true },
+  }
   const program = `import { subscribe } from 'node:diagnostics_channel'
     import { Tidemark, tidemark } from '${await compiledTree()}/src/engines/postgres/index.js'
     subscribe('tidemark:warning', ({ message }) => message.includes('catalog') && console.log(message))

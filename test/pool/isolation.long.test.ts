@@ -49,6 +49,7 @@ beforeAll(async () => {
     return address.href
   }
   db = await tidemark({
+    guarantee: 'read-your-writes',
     primary: url('primary'),
     replicas: cluster.replicas.map(url),
     secret: 'only for tests, sixteen bytes and more',
@@ -231,6 +232,7 @@ describe.each(pools)('%s', (name, pool) => {
 
 test('what the application does to each new connection lasts: a reset does not take it back', async () => {
   const own = await tidemark({
+    guarantee: 'read-your-writes',
     primary: cluster.url('primary'),
     secret: 'only for tests, sixteen bytes and more',
     waitForCatalog: true,
@@ -281,7 +283,12 @@ test('a connection that cannot be reset is closed', async () => {
     idleTimeoutMillis: BEYOND_PATIENCE_MS,
     Client: OwnClient as never,
   })
-  const own = await tidemark({ primary: pool, secret: 'only for tests, sixteen bytes and more', waitForCatalog: true })
+  const own = await tidemark({
+    guarantee: 'read-your-writes',
+    primary: pool,
+    secret: 'only for tests, sixteen bytes and more',
+    waitForCatalog: true,
+  })
   try {
     const pids = new Set<number>()
     for (let round = 0; round < 3; round++) {

@@ -26,6 +26,7 @@ function open(config: Partial<TidemarkConfig> = {}) {
   }
   const logger = { warn: () => {} }
   const db = Tidemark.open({
+    guarantee: 'read-your-writes',
     primary: cluster.url('primary'),
     secret: SECRET,
     clock,
@@ -88,7 +89,13 @@ describe('the start', () => {
   })
 
   test('a process becomes idle although it cannot read the catalog', async () => {
-    const db = Tidemark.open({ primary: await brokenServer(), secret: SECRET, idleAfterMs: 1_500, logger: { warn: () => {} } })
+    const db = Tidemark.open({
+      guarantee: 'read-your-writes',
+      primary: await brokenServer(),
+      secret: SECRET,
+      idleAfterMs: 1_500,
+      logger: { warn: () => {} },
+    })
     onTestFinished(() => db.close())
     await db.ready
     await until(() => db.status()[0]!.ageMs > 0, 'the process is idle')

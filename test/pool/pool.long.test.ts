@@ -386,6 +386,11 @@ describe('events, counts and the end', () => {
 
   async function setUpAgain(): Promise<Tidemark> {
     const [primary, ...replicas] = setup.cluster.urls
-    return tidemark({ primary: primary!, replicas, secret: 'only for tests, sixteen bytes and more' })
+    return tidemark({
+      guarantee: 'read-your-writes',
+      primary: primary!,
+      replicas,
+      secret: 'only for tests, sixteen bytes and more',
+    })
   }
 })

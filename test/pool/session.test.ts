@@ -117,6 +117,7 @@ describe('what replicas have shown', () => {
 
   test('an address that hides several servers does not get a transaction that needs a position', async () => {
     const balanced = await tidemark({
+      guarantee: 'read-your-writes',
       ...NEVER_STUCK,
       primary: setup.cluster.url('primary'),
       replicas: [{ url: setup.cluster.url('replica-2'), balanced: true }],

@@ -30,6 +30,7 @@ export async function setUp(config: Partial<TidemarkConfig> = {}): Promise<Setup
   const cluster = await startCluster({ replicas: 2 })
   const node = (name: string) => ({ url: cluster.url(name), name })
   const db = await tidemark({
+    guarantee: 'read-your-writes',
     primary: node('primary'),
     replicas: cluster.replicas.map(node),
     secret: 'only for tests, sixteen bytes and more',

@@ -203,7 +203,7 @@ function optionsOf(provider: Provider, { mode }: Setup) {
     // Databases of the same name would share their statistics.
     name: randomUUID(),
     authority: provider.urls('directly').writer,
-    ...(mode === 'sessions' ? { secret: SECRET } : COMMIT_WAIT),
+    ...(mode === 'sessions' ? { guarantee: 'read-your-writes', secret: SECRET } : COMMIT_WAIT),
     ...(provider.engine === 'postgres' && { waitForCatalog: true }),
     pollTimeoutMs: POLL_TIMEOUT_MS,
     logger: { warn() {} },

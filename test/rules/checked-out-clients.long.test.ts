@@ -43,7 +43,7 @@ class Counter {
 }
 
 async function open(servers: Servers, config: object = {}) {
-  const options = { pollTimeoutMs: PATIENCE_MS, secret: SECRET, logger: { warn() {} }, ...config }
+  const options = { guarantee: 'read-your-writes', pollTimeoutMs: PATIENCE_MS, secret: SECRET, logger: { warn() {} }, ...config }
   const { db } = await APPLICATIONS.library({ servers, options, login: undefined, ormOptions: {} })
   onTestFinished(() => db.close())
   return db

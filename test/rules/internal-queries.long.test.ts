@@ -90,6 +90,7 @@ describeRule("internal queries never queue behind the application's", { schema: 
 
   const open = (user: string, table: string, log: string[]) =>
     tidemark({
+      guarantee: 'read-your-writes',
       nodes: servers.cluster.nodes.map(
         node => Object.assign(new URL(servers.url(node)), { username: 'app', password: 'app' }).href,
       ),

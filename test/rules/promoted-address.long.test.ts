@@ -22,6 +22,7 @@ describeRule('after a promotion, writes return to the declared primary’s addre
       replicas: [{ name: 'reader', url: cluster.url(REPLICA) }],
     }
     const options = {
+      guarantee: 'read-your-writes',
       ...addresses,
       secret: 'a secret of enough bytes',
       idleAfterMs: 300_000,

@@ -13,6 +13,7 @@ const except = { PgBouncer: 'no statement reaches it' }
 async function checkOut(servers: Servers, limits = {}) {
   const { engine } = servers
   const options = {
+    guarantee: 'read-your-writes',
     ...PATIENT,
     ...limits,
     secret: 'a secret of enough bytes',

@@ -291,6 +291,7 @@ describeRule("a replica's failure never reaches the application", options, serve
     async function errorsWith(failoverWaitMs: number): Promise<unknown[]> {
       const pool = { application_name: 'idle', idleTimeoutMillis: 60_000 }
       await using db = await tidemark({
+        guarantee: 'read-your-writes',
         nodes: servers.cluster.urls,
         secret: SECRET,
         pollTimeoutMs: 20_000,
@@ -319,7 +320,14 @@ describeRule("a replica's failure never reaches the application", options, serve
     const pool = { onConnect: (client: pg.ClientBase) => client.query('SET ROLE staff') }
 
     try {
-      await using db = await tidemark({ nodes, secret: SECRET, pollTimeoutMs: 20_000, pool, logger: { warn() {} } })
+      await using db = await tidemark({
+        guarantee: 'read-your-writes',
+        nodes,
+        secret: SECRET,
+        pollTimeoutMs: 20_000,
+        pool,
+        logger: { warn() {} },
+      })
       const session = db.session()
       await session.query('INSERT INTO pair SELECT 3 WHERE false')
       const read = async () => (await session.query('SELECT current_user AS role, pg_is_in_recovery() AS replica')).rows

@@ -45,6 +45,7 @@ function describeFaults(engine: 'postgres' | 'mysql', start: () => Promise<Clust
     clients.push(client)
     const tidemark = (engine === 'mysql' ? mysql : postgres).tidemark as typeof postgres.tidemark
     return tidemark({
+      guarantee: 'read-your-writes',
       ...NEVER_STUCK,
       nodes: cluster.nodes.map(name => ({ name, url: cluster.url(name) })),
       secret: SECRET,

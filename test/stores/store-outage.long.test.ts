@@ -46,7 +46,12 @@ function describeOutages(engine: 'postgres' | 'mysql', start: () => Promise<Clus
   function configFor(username?: string) {
     const password = engine === 'postgres' ? 'secret' : ''
     const urlOf = (node: string) => Object.assign(new URL(cluster.url(node)), username && { username, password }).href
-    return { nodes: cluster.nodes.map(name => ({ name, url: urlOf(name) })), secret: SECRET, pollTimeoutMs: PATIENCE.timeout }
+    return {
+      guarantee: 'read-your-writes',
+      nodes: cluster.nodes.map(name => ({ name, url: urlOf(name) })),
+      secret: SECRET,
+      pollTimeoutMs: PATIENCE.timeout,
+    }
   }
 
   async function openReader(username?: string, options = {}) {

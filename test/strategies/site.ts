@@ -22,6 +22,7 @@ export function skipTime(ms: number): void {
 }
 
 const OPTIONS = {
+  guarantee: 'read-your-writes',
   secret: SECRET,
   clock,
   idleAfterMs: 10 * PATIENCE_MS,

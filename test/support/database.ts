@@ -38,6 +38,7 @@ export async function warm(db: Tidemark, read: string, values: unknown[] = []): 
 
 export function configOf(cluster: Cluster, config: Partial<TidemarkConfig> = {}): TidemarkConfig {
   return {
+    guarantee: 'read-your-writes',
     nodes: cluster.nodes.map(name => ({ name, url: cluster.url(name) })),
     secret: SECRET,
     // Tests restart and promote servers between two requests, and expect the monitor to watch meanwhile.

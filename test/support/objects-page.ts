@@ -22,7 +22,7 @@ export function filterFor(tool: string): string {
 }
 
 export const CREATE_APP = "CREATE USER app PASSWORD 'app'"
-export const PATIENT = { secret: SECRET, pollTimeoutMs: PATIENCE_MS, storeTimeoutMs: PATIENCE_MS }
+export const PATIENT = { guarantee: 'read-your-writes', secret: SECRET, pollTimeoutMs: PATIENCE_MS, storeTimeoutMs: PATIENCE_MS }
 
 /** The URLs of one database, for the superuser and for its owner. */
 export interface Logins {

@@ -20,7 +20,12 @@ type Operation = [server: string, run: (pool: Pick<pg.Pool, 'query' | 'connect'>
 /** The pace of a replica's polls under steady writes. */
 export const POLL_INTERVAL_MS = 100
 const HOUR_MS = 3_600_000
-const OPTIONS = { secret: 'a secret for benchmarks only', pollIntervalMs: POLL_INTERVAL_MS, idleAfterMs: HOUR_MS }
+const OPTIONS = {
+  guarantee: 'read-your-writes' as const,
+  secret: 'a secret for benchmarks only',
+  pollIntervalMs: POLL_INTERVAL_MS,
+  idleAfterMs: HOUR_MS,
+}
 
 /** One batch of requests. Every second one comes from a browser, whose login is read and touched. */
 export const ROUTES = [...Array<string>(16).fill('page'), 'write', 'write', 'transaction', 'transaction']

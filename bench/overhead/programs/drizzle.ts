@@ -17,7 +17,7 @@ async function openTidemark() {
   const config = { primary, replicas, pool: POOL, waitForCatalog: true, ...AWAKE }
   if (mode === 'requestWaiting') return tidemark({ ...config, guarantee: 'commit-wait' })
 
-  const db = await tidemark({ ...config, secret: SECRET })
+  const db = await tidemark({ guarantee: 'read-your-writes', ...config, secret: SECRET })
   app.use(readYourWrites(db))
   return db
 }

@@ -45,7 +45,7 @@ async function plainTransaction(pool: Pool): Promise<void> {
 }
 
 async function serveTidemark(): Promise<void> {
-  const db = await tidemark({ primary, replicas, pool: POOL, secret: SECRET, ...AWAKE })
+  const db = await tidemark({ guarantee: 'read-your-writes', primary, replicas, pool: POOL, secret: SECRET, ...AWAKE })
 
   // The reads belong to a session that has written, so each has a position to check.
   const session = db.session()

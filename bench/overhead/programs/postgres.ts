@@ -14,7 +14,15 @@ if (mode === PLAIN) {
   const pool = new pg.Pool({ ...POOL, connectionString: server === 'primary' ? primary : replicas[0] })
   serveOperation(() => run(pool))
 } else {
-  const db = await tidemark({ primary, replicas, pool: POOL, secret: SECRET, waitForCatalog: true, ...AWAKE })
+  const db = await tidemark({
+    guarantee: 'read-your-writes',
+    primary,
+    replicas,
+    pool: POOL,
+    secret: SECRET,
+    waitForCatalog: true,
+    ...AWAKE,
+  })
   // A baseline before 0.11.0 has only `db.pool`.
   const { pool } = mode === 'replicaPoolRead' ? (db.replica ?? db) : db
   serveOperation(() => db.session().run(() => run(pool)), db)

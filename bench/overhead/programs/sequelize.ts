@@ -12,7 +12,8 @@ const { max, query_timeout } = POOL
 const sequelize = new Sequelize(primary, { logging: false, pool: { max }, dialectOptions: { query_timeout } })
 
 const app = express()
-const db = mode === PLAIN ? undefined : await attach(sequelize, { replicas, secret: SECRET, ...AWAKE })
+const db =
+  mode === PLAIN ? undefined : await attach(sequelize, { guarantee: 'read-your-writes', replicas, secret: SECRET, ...AWAKE })
 if (db !== undefined) app.use(readYourWrites(db))
 
 const Note = sequelize.define('note', { owner: DataTypes.INTEGER, body: DataTypes.TEXT }, { timestamps: false })

@@ -58,7 +58,7 @@ async function openPath({ mode, build }: Variant): Promise<Path> {
   const db = await attach<Tidemark>(writer, {
     ...ATTACH_OPTIONS,
     ...(reader === writer ? { replicas: [config.replica] } : { readers: [reader] }),
-    ...(mode === 'commit wait' ? { guarantee: 'commit-wait' } : { secret }),
+    ...(mode === 'commit wait' ? { guarantee: 'commit-wait' } : { guarantee: 'read-your-writes', secret }),
     // Databases with the same name would share their counts.
     name: `unleash-${randomBytes(4).toString('hex')}`,
     idleAfterMs: IDLE_AFTER_MS,

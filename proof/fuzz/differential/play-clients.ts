@@ -81,7 +81,14 @@ async function openPair({ stage, environment, pair }: Rig, network: Network, { o
 
   // A pooler keeps a login waiting while its server is down, so a dead replica would take all of this time.
   const patience = environment.replicas === 'unusable' ? {} : { pollTimeoutMs: PATIENCE_MS, connectTimeoutMs: PATIENCE_MS }
-  const config = { nodes, monitor, secret: 'only for the fuzzer, and long', ...patience, ...options }
+  const config = {
+    guarantee: 'read-your-writes' as const,
+    nodes,
+    monitor,
+    secret: 'only for the fuzzer, and long',
+    ...patience,
+    ...options,
+  }
   await pair.open(config, await network.toServer(stage.oracleUrl))
 }
 

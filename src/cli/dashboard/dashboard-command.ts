@@ -52,7 +52,13 @@ export const dashboardCommand: Command = {
     terminal.progress('Querying the servers …')
     const onWarning = (message: string) => terminal.warn(`warning: ${message}`)
     const tidemark = engineOf(nodes[0]!).name === 'postgres' ? onPostgres : onMysql
-    const db = await tidemark({ name: values.name ?? 'cluster', nodes, secret, logger: { warn: onWarning } }).catch(asUsage)
+    const db = await tidemark({
+      guarantee: 'read-your-writes',
+      name: values.name ?? 'cluster',
+      nodes,
+      secret,
+      logger: { warn: onWarning },
+    }).catch(asUsage)
     try {
       await serve(db, { host, port }, terminal)
     } finally {

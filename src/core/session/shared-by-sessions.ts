@@ -17,6 +17,8 @@ export interface SharedBySessions<S> {
   readonly guarantee?: Guarantee | undefined
   /** Whether the database's writes wait, so that a session may have the guarantee `commit-wait`. Default false. */
   readonly hasCommitWait?: boolean | undefined
+  /** @internal Although the guarantee is `latest`, other processes or routes may rely on the sessions' tokens. */
+  readonly keepsTokens?: boolean | undefined
   readonly stored?: StoredPositions | undefined
   /** @internal `undefined`: the token store has no positions of objects. */
   readonly sharedWrites?: SharedWrites | undefined

@@ -53,7 +53,7 @@ export class LateWrites {
 
   /** Makes the session's token cover the writes of the next `ms` milliseconds. `option` is the setting that `ms` comes from. */
   expect(ms: number, option: string): void {
-    if (this.#session.reliesOnToken) {
+    if (this.#session.owesToken) {
       this.#session.clientTokens.expectLateWrites(ms)
       this.announcedMs = ms
     }

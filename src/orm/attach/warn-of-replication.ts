@@ -1,4 +1,5 @@
 import { isTokenless } from '../../core/token/history.js'
+import { guaranteeOf } from '../../engines/sql/default-guarantee.js'
 import type { Attachment } from './attachment.js'
 import type { AttachOptions } from './options.js'
 
@@ -14,6 +15,6 @@ export function warnOfReplication(orm: string, { log, keepsRouting }: Attachment
   if (keepsRouting) return
 
   const ofDryRun = isDryRun ? DRY_RUN : ''
-  const ofMode = isTokenless(options.guarantee) ? 'The primary serves them while the replicas lag. ' : JOBS
+  const ofMode = isTokenless(guaranteeOf(options)) ? 'The primary serves them while the replicas lag. ' : JOBS
   log.warn(`${orm} has the option replication, but Tidemark now routes its replica reads. ${ofDryRun}${ofMode}${GUIDE}`)
 }

@@ -16,7 +16,7 @@ const WRITES_PER_STEP = 20
 
 async function startApplication(addresses: object): Promise<Application> {
   const patience = { failoverWaitMs: PATIENCE_MS, pollTimeoutMs: PATIENCE_MS, connectTimeoutMs: PATIENCE_MS }
-  const config = JSON.stringify({ ...addresses, ...patience, secret: SECRET })
+  const config = JSON.stringify({ guarantee: 'read-your-writes', ...addresses, ...patience, secret: SECRET })
   const child = fork(new URL('application.ts', import.meta.url), [config], { execArgv: ['--import', 'tsx'] })
   onTestFinished(() => void child.kill('SIGKILL'))
   await once(child, 'message')

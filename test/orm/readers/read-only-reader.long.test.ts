@@ -42,7 +42,14 @@ describeRule('a read-only reader with replication', { schema: engine => [PURGE[e
       const reader = await ORMS[name]({ engine, login, replicas: [loginAt(REPLICA)], ...ofReader })
       onTestFinished(async () => void (await Promise.all([writer.close(), reader.close()])))
 
-      const options = { ...NEVER_STUCK, secret: SECRET, pollTimeoutMs: PATIENCE_MS, logger: { warn() {} }, ...more }
+      const options = {
+        guarantee: 'read-your-writes',
+        ...NEVER_STUCK,
+        secret: SECRET,
+        pollTimeoutMs: PATIENCE_MS,
+        logger: { warn() {} },
+        ...more,
+      }
       const db = await writer.attach({ ...options, readers: [reader.orm] })
       return { db, writer, reader }
     }

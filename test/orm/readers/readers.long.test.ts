@@ -40,6 +40,7 @@ describeRule('readers', { replicas: 2, except, schema }, servers => {
   const nodeOf = async (on: Pick<Instance, 'query'>) => servers.nodeAt((await on.query(where))[0].port)
   const expectOn = (node: string, instance: Instance) => expect.poll(() => nodeOf(instance)).toBe(node)
   const options = (readers: readonly Instance[], more?: object): AttachOptions => ({
+    guarantee: 'read-your-writes',
     ...NEVER_STUCK,
     secret: SECRET,
     pollTimeoutMs: PATIENCE_MS,
@@ -362,7 +363,11 @@ describeRule('readers', { replicas: 2, except, schema }, servers => {
   })
 
   test('a script exits without closing the instances that it has not used', async () => {
-    const given = { engine, urls: ['primary', REPLICA].map(servers.url), options: { secret: SECRET, pollTimeoutMs: PATIENCE_MS } }
+    const given = {
+      engine,
+      urls: ['primary', REPLICA].map(servers.url),
+      options: { guarantee: 'read-your-writes', secret: SECRET, pollTimeoutMs: PATIENCE_MS },
+    }
     const args = [join(import.meta.dirname, 'seed-script.mjs'), JSON.stringify(given)]
 
     const { stdout } = await promisify(execFile)(process.execPath, args, { timeout: 3 * PATIENCE_MS })

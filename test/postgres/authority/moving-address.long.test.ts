@@ -106,7 +106,12 @@ test('a reader address that alternates between replicas keeps its connections, a
   const reader = await tcpProxy(ports[0]!, connection => ports[connection % ports.length]!)
   onTestFinished(() => reader.close())
   const replicas = [{ name: 'reader', url: withPort(cluster.url('primary'), reader.port) }]
-  const config = { waitForCatalog: true, secret: SECRET, pool: { max: 6, idleTimeoutMillis: BEYOND_PATIENCE_MS } }
+  const config = {
+    guarantee: 'read-your-writes',
+    waitForCatalog: true,
+    secret: SECRET,
+    pool: { max: 6, idleTimeoutMillis: BEYOND_PATIENCE_MS },
+  }
   db = await tidemark({ ...options(), ...config, authority: undefined, primary: cluster.url('primary'), replicas })
   const pool = db.partsForAdapter().core.nodes[1]!.pool
   let logins = 0
@@ -123,6 +128,7 @@ describe('the address itself is the node for writes', () => {
   test('it moves while connections to the old primary still work: writes follow', async () => {
     const url = withPort(cluster.url('primary'), address.port)
     db = await tidemark({
+      guarantee: 'read-your-writes',
       waitForCatalog: true,
       ...options(),
       primary: { name: 'rw', url },
@@ -142,7 +148,14 @@ describe('the address itself is the node for writes', () => {
   test('it moves after the old primary has returned as a standby: open connections to that one fail no write', async () => {
     const url = withPort(cluster.url('primary'), address.port)
     const servers = { primary: { name: 'rw', url }, replicas: [], pool: { idleTimeoutMillis: BEYOND_PATIENCE_MS } }
-    db = await tidemark({ ...options(), ...servers, waitForCatalog: true, secret: SECRET, idleAfterMs: BEYOND_PATIENCE_MS })
+    db = await tidemark({
+      guarantee: 'read-your-writes',
+      ...options(),
+      ...servers,
+      waitForCatalog: true,
+      secret: SECRET,
+      idleAfterMs: BEYOND_PATIENCE_MS,
+    })
     await cluster.stop('primary')
     await cluster.promote('replica-1')
     await cluster.rejoin('primary')
@@ -162,6 +175,7 @@ test.each([true, false])('a writer and a reader name change places after a failo
   onTestFinished(() => reader.close())
   const { authority, ...others } = options()
   db = await tidemark({
+    guarantee: 'read-your-writes',
     waitForCatalog: true,
     ...others,
     ...(hasAuthority && { authority }),

@@ -41,7 +41,13 @@ async function installation() {
 
 test('the library follows when every address has moved, also one whose old connections stay open', async () => {
   const { writer, reader, hasSwitched, config } = await installation()
-  const db = await tidemark({ ...config, secret: SECRET, pollTimeoutMs: 10_000, idleAfterMs: 60_000 })
+  const db = await tidemark({
+    guarantee: 'read-your-writes',
+    ...config,
+    secret: SECRET,
+    pollTimeoutMs: 10_000,
+    idleAfterMs: 60_000,
+  })
   onTestFinished(() => db.close())
   const author = db.session()
   await author.query(SAVE, ['blue'])
@@ -67,7 +73,14 @@ test('the library follows when every address has moved, also one whose old conne
 
 test('a write that finds the new system before the monitor does not fail', async () => {
   const { writer, reader, config } = await installation()
-  const db = await tidemark({ ...config, secret: SECRET, pollIntervalMs: 60_000, pollTimeoutMs: 10_000, pool: { maxUses: 1 } })
+  const db = await tidemark({
+    guarantee: 'read-your-writes',
+    ...config,
+    secret: SECRET,
+    pollIntervalMs: 60_000,
+    pollTimeoutMs: 10_000,
+    pool: { maxUses: 1 },
+  })
   onTestFinished(() => db.close())
   for (const address of [writer, reader]) address.move()
   await db.session().query(SAVE, ['first'])
@@ -91,7 +104,13 @@ test.each(['latest', 'commit-wait'] as const)("with %s, the proxy's next client 
 // The last test: it promotes the replica.
 test('an empty primary gets no more writes once the real replica is back', async () => {
   const { writer, log, hasSwitched, config } = await installation()
-  const db = await tidemark({ ...config, secret: SECRET, pollTimeoutMs: 10_000, idleAfterMs: 60_000 })
+  const db = await tidemark({
+    guarantee: 'read-your-writes',
+    ...config,
+    secret: SECRET,
+    pollTimeoutMs: 10_000,
+    idleAfterMs: 60_000,
+  })
   onTestFinished(() => db.close())
   await blue.stop('replica-1')
   writer.move().cut()

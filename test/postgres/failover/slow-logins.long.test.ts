@@ -61,7 +61,14 @@ async function proxyClient(url: string, token: string) {
 
 test('a surviving write is not reported, by a read that was in flight or by a later one', async () => {
   const { cluster, nodes, switchOver } = await startServers()
-  const config = { nodes, secret: SECRET, connectTimeoutMs: PATIENCE_MS, idleAfterMs: 300_000, logger: { warn() {} } }
+  const config = {
+    guarantee: 'read-your-writes',
+    nodes,
+    secret: SECRET,
+    connectTimeoutMs: PATIENCE_MS,
+    idleAfterMs: 300_000,
+    logger: { warn() {} },
+  }
   const db = await openWaiting(cluster, { ...config, lostWrites: 'error' })
   onTestFinished(() => db.close())
   db.pool.on('error', () => {})

@@ -44,7 +44,13 @@ function urlOf(node: string, { user = 'app', database = 'shop', path = '' } = {}
 
 async function open(config: TidemarkConfig): Promise<{ db: Tidemark; lines: string[] }> {
   const lines: string[] = []
-  const db = await tidemark({ waitForCatalog: true, secret: SECRET, logger: { warn: line => lines.push(line) }, ...config })
+  const db = await tidemark({
+    guarantee: 'read-your-writes',
+    waitForCatalog: true,
+    secret: SECRET,
+    logger: { warn: line => lines.push(line) },
+    ...config,
+  })
   onTestFinished(() => db.close())
   return { db, lines }
 }

@@ -32,6 +32,7 @@ describe.skipIf(!existsSync(join(BIN, 'postgres')))('the oldest version of Postg
   const configOf = (name: keyof typeof PORTS) => ({ host: folder, port: PORTS[name], user: 'postgres', database: 'postgres' })
   const open = (config = {}) =>
     tidemark({
+      guarantee: 'read-your-writes',
       primary: { name: 'primary', config: configOf('primary') },
       replicas: [{ name: 'replica', config: configOf('replica') }],
       secret: SECRET,

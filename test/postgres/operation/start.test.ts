@@ -25,7 +25,10 @@ async function sleepyPrimary(ignored: number) {
   await once(server.listen(0, '127.0.0.1'), 'listening')
   onTestFinished(() => void server.close())
   url.port = String((server.address() as AddressInfo).port)
-  return { seen, config: { primary: url.href, connectTimeoutMs: 1_000, secret: SECRET, logger: { warn() {} } } }
+  return {
+    seen,
+    config: { guarantee: 'read-your-writes', primary: url.href, connectTimeoutMs: 1_000, secret: SECRET, logger: { warn() {} } },
+  }
 }
 
 test('a server that wakes from sleep is waited for', async () => {

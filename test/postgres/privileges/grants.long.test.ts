@@ -170,7 +170,7 @@ describe('the SQL of the grants', () => {
   test('is not advised again by status once that administrator has run it', async () => {
     await run('admin', 'postgres', grantsFor(['app']))
     const url = Object.assign(new URL(own.url('primary')), { username: 'app', password: 'secret' }).href
-    const options = { secret: SECRET, connectTimeoutMs: PATIENCE_MS, pollTimeoutMs: PATIENCE_MS }
+    const options = { guarantee: 'read-your-writes', secret: SECRET, connectTimeoutMs: PATIENCE_MS, pollTimeoutMs: PATIENCE_MS }
     const [group] = await postgresAdmin([url], options).examine()
     const db = await group!.open()
     const problems = group!.servers[0]!.problems(db.status()[0]!, true)

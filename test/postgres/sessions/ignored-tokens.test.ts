@@ -6,7 +6,7 @@ import { tokenExchange } from '../../../src/http/exchange.js'
 function open(secret = 'a secret for tests only') {
   const lines: string[] = []
   const warn = (line: string) => void (line.startsWith('db.session()') && lines.push(line))
-  const db = Tidemark.open({ primary: 'postgres://a@127.0.0.1:1/a', secret, logger: { warn } })
+  const db = Tidemark.open({ guarantee: 'read-your-writes', primary: 'postgres://a@127.0.0.1:1/a', secret, logger: { warn } })
   onTestFinished(() => db.close())
   return { db, lines }
 }

@@ -21,7 +21,13 @@ async function open(config: Partial<TidemarkConfig> = {}) {
   const lines: string[] = []
   const warn = (line: string) => void (/without a session|no token/.test(line) && lines.push(line))
   const nodes = { primary: cluster.url('primary'), replicas: [cluster.url('replica-1')] }
-  const db = await tidemark({ ...nodes, secret: 'a secret for tests only', logger: { warn }, ...config })
+  const db = await tidemark({
+    guarantee: 'read-your-writes',
+    ...nodes,
+    secret: 'a secret for tests only',
+    logger: { warn },
+    ...config,
+  })
   onTestFinished(() => db.close())
   return { db, lines }
 }

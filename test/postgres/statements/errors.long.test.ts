@@ -236,7 +236,7 @@ test('when a replica has no connections left, the read moves on', async () => {
 
 describe('a wrong configuration gives an error with the problem and the fix', () => {
   const attempt = (config: Parameters<typeof tidemark>[0]) =>
-    tidemark({ secret: SECRET, logger: { warn: () => {} }, ...config }).then(
+    tidemark({ guarantee: 'read-your-writes', secret: SECRET, logger: { warn: () => {} }, ...config }).then(
       async opened => {
         await opened.close()
         throw new Error('it was accepted')

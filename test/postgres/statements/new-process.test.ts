@@ -10,7 +10,12 @@ test('statements cannot be analysed before the parser is loaded', () => {
 })
 
 test('a database that cannot start leaves no event listeners behind', async () => {
-  const config = { primary: 'postgres://localhost/app', secret: 'a secret that is long enough', sessionCache: { maxSessions: 0 } }
+  const config = {
+    guarantee: 'read-your-writes',
+    primary: 'postgres://localhost/app',
+    secret: 'a secret that is long enough',
+    sessionCache: { maxSessions: 0 },
+  }
   await expect(tidemark(config)).rejects.toThrow(ConfigurationError)
   expect(hasSubscribers('tidemark:read')).toBe(false)
 })

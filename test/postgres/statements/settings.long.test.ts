@@ -35,6 +35,7 @@ async function open(config: Partial<TidemarkConfig> = {}): Promise<{ db: Tidemar
   const lines: string[] = []
   const servers = { primary: urlOf('primary'), replicas: urlOf('replica-1') }
   const db = await tidemark({
+    guarantee: 'read-your-writes',
     secret: SECRET,
     logger: { warn: line => lines.push(line) },
     waitForCatalog: true,

@@ -55,7 +55,7 @@ export const ORM_NAMES = Object.keys(ORMS)
 
 export async function openOrm(name: string, servers: Servers, own: object = {}): Promise<OpenOrm> {
   const patient = { ...NEVER_STUCK, pollTimeoutMs: PATIENCE_MS, connectTimeoutMs: PATIENCE_MS, idleAfterMs: 120_000 }
-  const options = { ...patient, secret: SECRET, logger: { warn() {} }, ...own }
+  const options = { guarantee: 'read-your-writes', ...patient, secret: SECRET, logger: { warn() {} }, ...own }
 
   const open = APPLICATIONS[name] ?? APPLICATIONS.library
   const application = await open({ servers, login: undefined, options, ormOptions: {} })

@@ -132,7 +132,15 @@ async function start(
   const application = await APPLICATIONS[kind]({
     servers,
     login,
-    options: { ...PATIENT, name, secret: SECRET, logger, ...(guarantee && { guarantee }), ...ownOptions },
+    options: {
+      guarantee: 'read-your-writes',
+      ...PATIENT,
+      name,
+      secret: SECRET,
+      logger,
+      ...(guarantee && { guarantee }),
+      ...ownOptions,
+    },
     ormOptions: ormOptions?.(kind) ?? {},
   })
 

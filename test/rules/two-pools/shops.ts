@@ -50,7 +50,13 @@ export function openShops(servers: Servers, options: object = {}): Promise<Shop[
 export async function openShop(servers: Servers, options: object = {}, open = withPools): Promise<Shop> {
   const log: string[] = []
   const patient = { ...NEVER_STUCK, pollTimeoutMs: PATIENCE_MS, connectTimeoutMs: PATIENCE_MS, idleAfterMs: 120_000 }
-  const common = { ...patient, name: `shop-${++lastShop}`, secret: SECRET, logger: { warn: (line: string) => log.push(line) } }
+  const common = {
+    guarantee: 'read-your-writes',
+    ...patient,
+    name: `shop-${++lastShop}`,
+    secret: SECRET,
+    logger: { warn: (line: string) => log.push(line) },
+  }
 
   const { db, senders, close } = await open(servers, { ...common, ...options })
   const site = await Site.open(db, undefined)
