@@ -58,37 +58,34 @@ test("the program of sessions.md runs on the README's cluster, whose variables i
   await run(programs.find(({ document }) => document === 'docs/reference/sessions.md')!, cluster)
 })
 
-test("the README's application shows the author a photo that the replica lacks", async () => {
+test("the README's application needs no secret and no cookies to show a photo that the replica lacks", async () => {
   await cluster.query('primary', 'drop table if exists photos; create table photos (author text, caption text)')
   await cluster.caughtUp()
-  await cluster.pause('replica-1')
   onTestFinished(() => cluster.resume('replica-1'))
   const PORT = String(await freePort())
   const program = compiled.path(blocks.find(({ document }) => document === 'README.md')!)
-  const child = spawn(process.execPath, [program], { env: { ...envOf(cluster), PORT, NODE_DEBUG: 'tidemark' } })
+  const env = { ...envOf(cluster), TIDEMARK_SECRET: undefined, NODE_ENV: 'production', NODE_DEBUG: 'tidemark', PORT }
+  const child = spawn(process.execPath, [program], { env })
   let log = ''
   child.stderr.on('data', chunk => (log += chunk))
   onTestFinished(() => void child.kill())
-  const url = `http://127.0.0.1:${PORT}/?key=private`
-  const photos = async (cookie = '') => (await fetch(url, { headers: { cookie } })).json()
+  const photos = async (method = 'GET') => (await fetch(`http://127.0.0.1:${PORT}/`, { method })).json()
   await expect.poll(photos, { timeout: 30_000 }).toEqual([])
 
-  const { headers } = await fetch(url, { method: 'POST', redirect: 'manual' })
-  expect(await photos(headers.get('set-cookie')!.split(';')[0])).toEqual([{ author: 'ada', caption: 'low tide' }])
+  // Like curl, fetch follows the redirect and keeps no cookies.
+  await cluster.pause('replica-1')
+  expect(await photos('POST')).toEqual([{ author: 'ada', caption: 'low tide' }])
 
-  // The README's control: like curl without a jar, fetch follows the redirect and drops the cookies.
-  const postWithoutJar = async () => (await fetch(url, { method: 'POST' })).json()
-  await expect.poll(postWithoutJar, { timeout: 30_000 }).toEqual([])
-
+  await cluster.resume('replica-1')
   const pasted = placesIn(readFileSync(join(PROJECT, 'README.md'), 'utf8'))
-  expect(pasted).toHaveLength(4)
-  await expect.poll(() => placesIn(log)).toEqual(expect.arrayContaining(pasted))
-  expect(log).not.toMatch(/private|low tide/)
+  expect(pasted).toHaveLength(3)
+  await expect.poll(() => photos().then(() => placesIn(log))).toEqual(expect.arrayContaining(pasted))
+  expect(log).not.toContain('low tide')
 })
 
-/** The route, the role and the statement of each line of the statement log. Times and reasons differ between runs. */
+/** The role and the statement of each line of the statement log. Times and reasons differ between runs. */
 function placesIn(log: string): string[][] {
-  return [...log.matchAll(/^TIDEMARK \d+: (\w+ \S+) +(primary|replica) .* {2}(\S.*)$/gm)].map(line => line.slice(1))
+  return [...log.matchAll(/^TIDEMARK \d+: .*?(primary|replica) .* {2}(\S.*)$/gm)].map(line => line.slice(1))
 }
 
 describeFlavor('mysql', 'programs', flavor => {

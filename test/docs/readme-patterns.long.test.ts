@@ -37,12 +37,12 @@ function programOf(page: string): string {
   return /```js no-run\n(.*?)```/s.exec(readFileSync(join(PROJECT, page), 'utf8'))![1]!
 }
 
-/** The README's program, with the diff under the pattern's heading. */
-function programWith(pattern: string): string {
-  const section = STRATEGIES.split('\n## ').find(each => each.startsWith(pattern))!
+/** Applies the first diff under a page's heading. */
+function withDiff(original: string, page: string, heading: string): string {
+  const section = page.split('\n## ').find(each => each.startsWith(heading))!
   const diff = /```diff\n(.*?)```/s.exec(section)![1]!
 
-  let program = programOf('README.md')
+  let program = original
   for (const hunk of diff.split('@@\n')) {
     const before = hunk.replaceAll(/^\+.*\n|^./gm, '')
     const after = hunk.replaceAll(/^-.*\n|^./gm, '')
@@ -51,6 +51,9 @@ function programWith(pattern: string): string {
   }
   return program
 }
+
+const programWithTokens = () => withDiff(programOf('README.md'), README, 'Tokens')
+const programWith = (pattern: string) => withDiff(programWithTokens(), STRATEGIES, pattern)
 
 /** Starts a program, and opens its first page in a client with a cookie jar. */
 async function start(program: string, { replicas = ['replica-1'], firstPage = '/' } = {}) {
@@ -77,21 +80,54 @@ async function start(program: string, { replicas = ['replica-1'], firstPage = '/
   return { url, send, photos, post: async () => (await send('POST')).status }
 }
 
-test("the README's commands run as one block", async () => {
+const COMMANDS = /```sh\n(# Start a primary.*?)```/s.exec(README)![1]!
+
+/** Runs a trial as in production, and resolves to the last three pages that it has printed. */
+async function runTrial(program: string, commands: string): Promise<unknown[]> {
   mkdirSync(join(PROJECT, '.tmp'), { recursive: true })
   const cwd = mkdtempSync(join(PROJECT, '.tmp', 'trial-'))
   onTestFinished(() => rmSync(cwd, { recursive: true }))
   symlinkSync(join(PROJECT, 'examples'), join(cwd, 'examples'))
-  writeFileSync(join(cwd, 'app.mjs'), programOf('README.md'))
+  writeFileSync(join(cwd, 'app.mjs'), program)
 
-  const PORT = String(await freePort())
-  const commands = /```sh\n(# Start a primary.*?)```/s.exec(README)![1]!.replaceAll(':3000', `:${PORT}`)
-  const script = `trap 'kill $(jobs -p) || true' ERR\n${commands}`
-  const { stdout } = await promisify(execFile)('bash', ['-ec', script], { cwd, env: { ...process.env, PORT } })
+  const ports: Record<string, string> = { 3000: String(await freePort()), 3001: String(await freePort()) }
+  const script = `trap 'kill $(jobs -p) || true' ERR\n${commands.replaceAll(/\b300[01]\b/g, port => ports[port]!)}`
+  const env = { ...process.env, NODE_ENV: 'production', PORT: ports[3000] }
+  const { stdout } = await promisify(execFile)('bash', ['-ec', script], { cwd, env })
 
-  // Whether the last page lacks its photo depends on timing. docs.long.test.ts shows that with a paused replica.
-  const [before, withToken, withoutToken] = stdout.match(/\[.*?\]/g)!.map(page => JSON.parse(page))
-  expect([before, withToken, withoutToken]).toEqual([[], [{ id: 1, ...PHOTO }], expect.any(Array)])
+  const pages = stdout.match(/\[.*?\]/g)!
+  return pages.slice(-3).map(page => JSON.parse(page))
+}
+
+// Whether a page of these trials lacks its photo depends on timing. The tests with a paused replica show that.
+test("the README's commands run as one block", async () => {
+  const both = [1, 2].map(id => ({ id, ...PHOTO }))
+
+  expect(await runTrial(programOf('README.md'), COMMANDS)).toEqual([expect.any(Array), both, both])
+})
+
+test("the README's commands run with the patterns' requests", async () => {
+  const requests = /```sh\n(.*?)```/s.exec(STRATEGIES)![1]!
+  const commands = COMMANDS.replace(/^curl.*\n.*\n.*\n/m, requests)
+
+  expect(await runTrial(programWithTokens(), commands)).toEqual([[], [{ id: 1, ...PHOTO }], expect.any(Array)])
+})
+
+test('without Tidemark, the author misses a photo', async () => {
+  const { post, photos } = await start(readFileSync(join(PROJECT, 'examples/two-plain-pools.mjs'), 'utf8'))
+  await cluster.pause('replica-1')
+
+  expect(await post()).toBe(303)
+  expect(await photos()).toEqual([])
+})
+
+test('with tokens, the author sees a photo while the replica serves a visitor', async () => {
+  const { post, photos, url } = await start(programWithTokens())
+  await cluster.pause('replica-1')
+
+  expect(await post()).toBe(303)
+  await expect.poll(() => visit(url)).toEqual([])
+  expect(await photos()).toEqual([PHOTO])
 })
 
 test('with each pattern, the program is strict TypeScript', async () => {
@@ -133,7 +169,7 @@ test("Quorums: everybody sees a write on the README's two servers, at the lag th
 })
 
 test('Session cache: the next page comes from memory', async () => {
-  expect(/curl .*/.exec(README)![0], "the README's first request keeps its cookies too").toContain('-c jar')
+  expect(/curl .*/.exec(STRATEGIES)![0], "the trial's first request keeps its cookies too").toContain('-c jar')
   await cluster.query('primary', 'alter table photos add id serial')
   onTestFinished(async () => void (await cluster.query('primary', 'alter table photos drop id')))
   await cluster.caughtUp()
