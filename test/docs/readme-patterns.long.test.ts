@@ -207,11 +207,17 @@ test('Frameworks: only the author sees a photo that the replica lacks', async ()
   expect(await photos()).toEqual([PHOTO])
 })
 
-test('Transactions: the replica serves a read-only one', async () => {
-  const { url } = await start(programOf('docs/recipes/pool.md'))
-  await hidePhotoFromReplica()
+test('Transactions: the replica serves a read-only one, unless it lacks a commit', async () => {
+  const page = programOf('docs/recipes/pool.md')
+    .replace('SELECT *', 'SELECT *, pg_is_in_recovery() AS replica')
+    .replace("'SELECT", "'/* tidemark: replica */ SELECT")
+  const { url } = await start(page)
 
-  await expect.poll(() => visit(url)).toEqual([])
+  await cluster.query('primary', "insert into photos values ('ada', 'low tide')")
+  await expect.poll(() => visit(url)).toEqual([{ ...PHOTO, replica: true }])
+
+  await hidePhotoFromReplica()
+  expect(await visit(url)).toEqual(Array(2).fill({ ...PHOTO, replica: false }))
 })
 
 test('Writes that nobody reads back: the replica serves the read after one', async () => {

@@ -13,7 +13,10 @@ import { PATIENCE_MS } from './patience.js'
 
 export const PAGE = readFileSync(join(import.meta.dirname, '../../docs/operation/objects.md'), 'utf8')
 
-const blocks = [...PAGE.matchAll(/```sql\n([^`]+)```/g)].map(([, sql]) => sql!)
+const procedures = readFileSync(join(import.meta.dirname, '../../docs/reference/procedures.md'), 'utf8')
+const removal = procedures.split('\n## ').find(section => section.startsWith("Remove Tidemark's objects"))!
+
+const blocks = [...removal.matchAll(/```sql\n([^`]+)```/g)].map(([, sql]) => sql!)
 export const REMOVAL = { eachDatabase: blocks[0]!, once: blocks[1]!, mysql: blocks[2]! }
 
 /** The properties that the page adds to a tool's configuration, as JavaScript. */

@@ -25,7 +25,7 @@ export type { AttachedDatabase, AttachOptions }
  * import { attach } from 'tidemark/knex'
  *
  * const orm = knex({ client: 'pg', connection: 'postgres://app@db-1/app' })
- * const db = await attach(orm, { replicas: ['postgres://app@db-2/app'], secret: process.env.TIDEMARK_SECRET })
+ * const db = await attach(orm, { replicas: ['postgres://app@db-2/app'] })
  * ```
  *
  * The primary, the driver's options, the pool's limits, `searchPath`, `afterCreate` and the pool's listeners come from Knex.
@@ -41,7 +41,7 @@ export type { AttachedDatabase, AttachOptions }
  *
  * const writer = knex({ client: 'pg', connection: 'postgres://app@db-1/app' })
  * const reader = knex({ client: 'pg', connection: 'postgres://app@db-2/app' })
- * const db = await attach(writer, { readers: [reader], secret: process.env.TIDEMARK_SECRET })
+ * const db = await attach(writer, { readers: [reader], guarantee: 'read-your-writes', secret: process.env.TIDEMARK_SECRET })
  * ```
  *
  * Rejects with `ConfigurationError` for an unsupported version or setting, and wherever `tidemark()` does. Knex uses its

@@ -51,7 +51,8 @@ const MIN_TTL_MS = 3_600_000
  * import { redisTokenStore } from 'tidemark/redis-stores'
  *
  * const client = await createClient({ url: 'redis://cache' }).on('error', console.error).connect()
- * const db = await tidemark({ primary, replicas, secret, store: redisTokenStore({ client }) })
+ * const store = redisTokenStore({ client })
+ * const db = await tidemark({ primary, replicas, guarantee: 'read-your-writes', secret, store })
  * ```
  *
  * **After a restart or failover of Redis** the last acknowledged writes may be missing. An older position would then be

@@ -39,7 +39,7 @@ const TYPES: Readonly<Record<number, string>> = Object.fromEntries([
  * import { asPrismaPool, tidemark } from 'tidemark/mysql'
  * import { readYourWrites } from 'tidemark/prisma'
  *
- * const db = await tidemark({ primary, replicas, secret })
+ * const db = await tidemark({ primary, replicas, guarantee: 'read-your-writes', secret })
  * const adapter = new PrismaMariaDb(asPrismaPool(db.pool))
  * const prisma = new PrismaClient({ adapter }).$extends(readYourWrites(db))
  * ```

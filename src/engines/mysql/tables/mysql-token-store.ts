@@ -48,7 +48,7 @@ const IS_ABANDONED = `reported < ${NOW} - INTERVAL 1 MINUTE`
  * ```ts
  * import { mysqlTokenStore, tidemark } from 'tidemark/mysql'
  *
- * const db = await tidemark({ primary, replicas, secret, store: mysqlTokenStore() })
+ * const db = await tidemark({ primary, replicas, guarantee: 'read-your-writes', secret, store: mysqlTokenStore() })
  * ```
  *
  * Throws `ConfigurationError` for an invalid option. If the database user cannot create or use the table, the methods reject

@@ -47,7 +47,7 @@ export const CREATED_BY_ANOTHER = new Set([
  * ```ts
  * import { postgresTokenStore, tidemark } from 'tidemark/postgres'
  *
- * const db = await tidemark({ primary, replicas, secret, store: postgresTokenStore() })
+ * const db = await tidemark({ primary, replicas, guarantee: 'read-your-writes', secret, store: postgresTokenStore() })
  * ```
  *
  * Throws `ConfigurationError` for an invalid option. If the role cannot create or use the table, the methods reject with a
