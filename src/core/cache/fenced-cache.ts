@@ -83,7 +83,8 @@ export interface FencedCache {
    * Returns the cached value for `key` if it is fresh enough for this session, and otherwise calls `load`.
    *
    * `load` must read only through the session that it receives, because that is how the cache learns the value's position.
-   * Values are stored as JSON. If the store fails, the call loads the value instead of failing.
+   * Values are stored as JSON, and callers that share a load each get a copy made from that JSON.
+   * If the store fails, the call loads the value instead of failing.
    *
    * With the `latest` guarantee, a cached value is used only if nothing has been committed since it was loaded.
    */
@@ -116,7 +117,8 @@ interface Entry {
 interface Load {
   /** The value that is being loaded shows at least everything up to this position. */
   readonly needed: Position
-  readonly loaded: Promise<Loaded>
+  /** The JSON text of `{ value }`, from which each caller gets its own copy. `undefined`: each must load for itself. */
+  readonly shared: Promise<string | undefined>
 }
 
 interface Loaded {
@@ -238,23 +240,26 @@ class StoredCache implements FencedCache {
   async #loadOnce(key: string, needed: Position, load: () => Promise<Loaded>): Promise<unknown> {
     const running = this.#loads.get(key)
     if (running?.needed.includes(needed)) {
-      // The running load may have failed because of its own caller's deadline or ladder. So this caller tries
-      // for itself.
-      const { value, gaveLess } = await running.loaded.catch(load)
-      return gaveLess ? (await load()).value : value
+      const shared = await running.shared
+      return (shared === undefined ? await load() : (JSON.parse(shared) as Entry)).value
     }
     return (await this.#startLoad(key, needed, load, running)).value
   }
 
   #startLoad(key: string, needed: Position, load: () => Promise<Loaded>, running: Load | undefined): Promise<Loaded> {
-    const own = { needed, loaded: load() }
-    if (this.#loads.size >= this.#options.maxLoads && running === undefined) return own.loaded
+    const loaded = load()
+    if (this.#loads.size >= this.#options.maxLoads && running === undefined) return loaded
+
+    // This is the first callback of `loaded`, so the text is taken before the loading caller can change the value.
+    // A load may fail because of its own caller's deadline or ladder, so the others try for themselves.
+    const shared = loaded.then(({ value, gaveLess }) => (gaveLess ? undefined : JSON.stringify({ value }))).catch(() => undefined)
+    const own = { needed, shared }
     this.#loads.set(key, own)
     const done = () => {
       if (this.#loads.get(key) === own) this.#loads.delete(key)
     }
-    own.loaded.then(done, done)
-    return own.loaded
+    loaded.then(done, done)
+    return loaded
   }
 
   async #fill(key: string, value: unknown, reader: CachingSession): Promise<void> {
