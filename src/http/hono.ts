@@ -7,7 +7,6 @@ import { findExchange, keepSession, mountAgain, requireSession, type UserOf } fr
 import { retryAfter } from './frameworks/retry-later.js'
 import { mayWrite } from './request/request-facts.js'
 import { visitorAddress } from './request/visitor-address.js'
-import { awaitedAfterHandler } from './response/awaited-after-handler.js'
 import { afterBody, isStreamed } from './response/fetch-response.js'
 
 export interface HonoOptions extends ExchangeOptions {
@@ -55,9 +54,7 @@ export function readYourWrites<S extends HttpSession>(db: HttpDatabase<S>, optio
     keepSession(db, c, exchange)
     const isEndReported = onEnd(c, exchange.finish)
 
-    exchange.session.onStoring = awaitedAfterHandler
     await exchange.session.run(next)
-    exchange.session.onStoring = undefined
     if (exchange.session.storing !== undefined) await exchange.session.storing
     const notReady = NotReadyError.find(c.error)
     if (notReady !== undefined && c.res.status === 500) {

@@ -16,6 +16,7 @@ import {
   tokenExchange,
   type UserId,
 } from './exchange.js'
+import { holdSocket } from './frameworks/hold-response.js'
 import { requestHeadersOf } from './frameworks/node-headers.js'
 import { visitorAddress } from './request/visitor-address.js'
 
@@ -94,7 +95,10 @@ function handshakes(db: HttpDatabase, options: WebSocketOptions): HandshakeOf {
     try {
       const address = visitorAddress(socket.remoteAddress, requestHeadersOf(request))
       const client = { user: options.user?.(request), overTls: 'encrypted' in socket, address, method, url }
-      return open(requestHeadersOf(request), { ...client, isFromNetwork: true })
+      const exchange = open(requestHeadersOf(request), { ...client, isFromNetwork: true })
+      // With Socket.IO's polling, the handshake's socket goes on to carry other requests.
+      if (request.headers.upgrade !== undefined) exchange.session.onStoring = storing => holdSocket(socket, storing)
+      return exchange
     } catch (error) {
       // Nobody catches an error in a server's listener. One client's handshake would end the process.
       db.session().warn(`a WebSocket was closed, because the option user failed for its handshake: ${error}`)

@@ -22,7 +22,7 @@ class TestSession extends Session implements HttpSession {
     this.#scope = scope
   }
   run<T>(fn: () => T): T {
-    return this.#scope.run(this, fn)
+    return this.afterStoring(this.#scope.run(this, fn))
   }
 }
 

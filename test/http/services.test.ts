@@ -1,9 +1,10 @@
 /** A service that calls others: which tokens go to which server, and which come back. All services are real HTTP servers. */
+import { EventEmitter, once } from 'node:events'
 import { createServer, type IncomingMessage, request, type ServerResponse } from 'node:http'
-import type { AddressInfo } from 'node:net'
-import { setTimeout as sleep } from 'node:timers/promises'
+import { type AddressInfo, connect, type Socket } from 'node:net'
+import { Readable } from 'node:stream'
 import { Hono } from 'hono'
-import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { afterEach, describe, expect, onTestFinished, test } from 'vitest'
 import { Position } from '../../src/core/position/position.js'
 import { memoryTokenStore } from '../../src/core/store/token-store.js'
 import { ConfigurationError } from '../../src/core/support/errors.js'
@@ -11,9 +12,12 @@ import { betweenServices, type Services } from '../../src/http/client/services.j
 import { tokenExchange } from '../../src/http/exchange.js'
 import { readYourWrites as onHono } from '../../src/http/hono.js'
 import { readYourWrites } from '../../src/http/node.js'
+import { readYourWrites as onSockets } from '../../src/http/websocket.js'
 import { PATIENCE_MS } from '../support/patience.js'
 import { until } from '../support/until.js'
-import { type Described, TestDatabase, TIMELINE } from './fixtures.js'
+import { type Described, gate, TestDatabase, TIMELINE } from './fixtures.js'
+
+const EXPORT_BYTES = 20 * 1024 * 1024
 
 const closing: (() => void)[] = []
 afterEach(() => {
@@ -61,13 +65,9 @@ async function begin({ user }: { readonly user?: string } = {}) {
       await there.write()
       return res.writeHead(303, { Location: '/loop' }).end()
     }
-    if (req.url === '/write-in-french') {
+    if (req.url === '/write-and-export') {
       await there.write()
-      res.statusMessage = 'Créé'
-    }
-    if (req.url === '/write-and-stall') {
-      await there.write()
-      return res.write('the first half')
+      return res.end(Buffer.alloc(EXPORT_BYTES))
     }
     if (req.url === '/echo-there') return res.writeHead(307, { Location: '/echo' }).end()
     if (req.url === '/elsewhere') return res.writeHead(302, { Location: `${elsewhere}/` }).end()
@@ -123,6 +123,9 @@ describe("while the token store takes a service's write,", () => {
       const app = new Hono().use(onHono(db, { user }))
       return app.get('/', async c => c.text(await handler())).request('/')
     },
+    'a job'(db, handler) {
+      return db.session(undefined, { user: user() }).run(handler)
+    },
     'a Fetch API handler'(db, handler) {
       return tokenExchange(db)(new Headers(), { user: user(), method: 'GET' }).handle(async () => new Response(await handler()))
     },
@@ -152,101 +155,88 @@ describe("while the token store takes a service's write,", () => {
   test.each(Object.keys(FRAMEWORKS))("%s holds the response, and the call's timeout does not pay for that", async name => {
     expect(await eventsOf(FRAMEWORKS[name]!)).toEqual(['returned', 'stored', 'ended'])
   })
-
-  test('the call of a job waits, because there is no response to hold', async () => {
-    const events = await eventsOf((db, handler) => db.session(undefined, { user: user() }).run(handler))
-    expect(events).toEqual(['stored', 'returned', 'ended'])
-  })
 })
 
-describe("a job's call that waits for a slow token store", () => {
-  /** The store takes the service's write when the test calls `release`. */
-  async function beginJob<T>(work: (services: Services, origin: string) => Promise<T>) {
+describe('while the token store has not answered,', () => {
+  async function withSilentStore() {
     const { origin } = await begin()
     const entries = memoryTokenStore()
     await entries.raise('ann', Position.at(TIMELINE, 1n))
 
     const events: string[] = []
-    let release = () => {}
-    const released = new Promise<void>(resolve => {
-      release = resolve
-    })
+    const answer = gate()
     const raise: typeof entries.raise = async (...args) => {
-      events.push('storing')
-      await released
+      await answer.opened
       events.push('stored')
       await entries.raise(...args)
     }
-    const db = new TestDatabase({ store: { get: id => entries.get(id), raise }, storeTimeoutMs: PATIENCE_MS })
-    const job = db.session(undefined, { user: 'ann' }).run(() => work(betweenServices(db, { origins: [origin] }), origin))
-    return { job: job.finally(() => events.push('returned')), events, release }
+    const db = new TestDatabase({ store: { get: id => entries.get(id), raise }, storeTimeoutMs: 4 * PATIENCE_MS })
+    return { db, origin, services: betweenServices(db, { origins: [origin] }), events, answer }
   }
 
-  /** Lets the store answer once the body of the last response is being read ahead, and `signal` has aborted. */
-  async function abortedWhileWaiting(path: string, bodyIsComplete: boolean) {
-    const sent = vi.spyOn(globalThis, 'fetch')
-    onTestFinished(() => sent.mockRestore())
-    const timeout = new AbortController()
-    const { job, events, release } = await beginJob((services, origin) =>
-      services.fetch(`${origin}${path}`, { ...post, signal: timeout.signal }),
-    )
+  const sizeOf = async (response: Promise<Response>) => (await (await response).arrayBuffer()).byteLength
 
-    const isRead = ({ value }: { value?: Response }) => value?.status === 200 && value.bodyUsed
-    await until(() => sent.mock.settledResults.some(isRead), 'the body to be read ahead')
-    if (bodyIsComplete) await new Promise(setImmediate)
-    timeout.abort(new Error('too late'))
-    release()
-    return { response: await job, events }
-  }
+  test.each<[string, (services: Services, origin: string) => Promise<unknown>, unknown]>([
+    ['a large answer of fetch()', ({ fetch }, origin) => sizeOf(fetch(`${origin}/write-and-export`, post)), EXPORT_BYTES],
+    [
+      'a large answer of call()',
+      ({ call }, origin) => sizeOf(call('POST', origin, headers => fetch(`${origin}/write-and-export`, { ...post, headers }))),
+      EXPORT_BYTES,
+    ],
+    [
+      'the error of a call',
+      ({ fetch }, origin) => fetch(`${origin}/write-and-loop`, post).catch(({ name }) => name),
+      'TypeError',
+    ],
+  ])('a job gets %s, but does not end, even by failing', async (_, work, expected) => {
+    const { db, origin, services, events, answer } = await withSilentStore()
+    const job = db.session(undefined, { user: 'ann' }).run(async () => {
+      const result = await work(services, origin)
+      events.push('answered')
+      throw result
+    })
+    const ended = job.catch(result => result).finally(() => events.push('ended'))
 
-  test.each([
-    { path: '/write', endsAt: '/write', redirected: false },
-    { path: '/write-in-french', endsAt: '/write-in-french', redirected: false },
-    { path: '/write-and-redirect', endsAt: '/', redirected: true },
-  ])('keeps the answer to $path, although its timeout passes meanwhile', async ({ path, endsAt, redirected }) => {
-    const { response, events } = await abortedWhileWaiting(path, true)
+    await until(() => events.length > 0, 'the answer')
+    await new Promise(setImmediate)
+    answer.open()
 
-    expect(response).toMatchObject({ status: 200, type: 'basic', redirected })
-    expect(new URL(response.clone().url).pathname).toBe(endsAt)
-    expect(response.headers.has('Tidemark-Token')).toBe(!redirected)
-    expect(await response.json()).toBeTypeOf('object')
-    expect(events).toEqual(['storing', 'stored', 'returned'])
+    expect(await ended).toBe(expected)
+    expect(events).toEqual(['answered', 'stored', 'ended'])
   })
 
-  test('keeps a body that the callback of call() has read, although its timeout passes meanwhile', async () => {
-    const timeout = new AbortController()
-    const { job, events, release } = await beginJob(({ call }, origin) =>
-      call('POST', origin, async headers => {
-        const response = await fetch(`${origin}/write`, { ...post, headers, signal: timeout.signal })
-        return { headers: response.headers, body: await response.json() }
+  test("a WebSocket's reply is held", async () => {
+    const { db, origin, services, events, answer } = await withSilentStore()
+    // The part of a `ws` server that Tidemark uses.
+    const sockets = Object.assign(new EventEmitter(), {
+      handleUpgrade(req: IncomingMessage, socket: Socket, _head: unknown, connected: (socket: Socket) => void) {
+        this.emit('headers', [], req)
+        connected(socket)
+      },
+    })
+    onSockets(db, sockets, { user: () => 'ann' })
+
+    let unsentBytes: number | undefined
+    const server = createServer().on('upgrade', (req, socket: Socket, head) =>
+      sockets.handleUpgrade(req, socket, head, async () => {
+        await services.fetch(`${origin}/write`, post)
+        socket.write('saved')
+        unsentBytes = socket.writableLength
+        socket.end()
       }),
     )
-    await until(() => events.includes('storing'), 'the store to be asked')
-    timeout.abort(new Error('too late'))
-    release()
+    onTestFinished(() => void server.close())
+    await once(server.listen(0, '127.0.0.1'), 'listening')
 
-    expect((await job).body).toBeTypeOf('object')
-    expect(events).toEqual(['storing', 'stored', 'returned'])
-  })
+    const client = connect((server.address() as AddressInfo).port, '127.0.0.1')
+    client.write('GET / HTTP/1.1\r\nHost: here\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n')
+    const replied = once(client, 'data').then(() => events.push('replied'))
+    await until(() => unsentBytes !== undefined, 'the reply to be sent')
+    answer.open()
+    await replied
 
-  test('still ends a body that has not arrived in time', async () => {
-    const { response } = await abortedWhileWaiting('/write-and-stall', false)
-    await expect(response.text()).rejects.toThrow()
-  })
-
-  test.each<[string, (services: Services, origin: string) => Promise<unknown>]>([
-    ['call()', ({ call }, origin) => call('POST', origin, headers => fetch(`${origin}/write`, { ...post, headers }))],
-    ['a fetch that fails after a redirect', (services, origin) => services.fetch(`${origin}/write-and-loop`, post)],
-  ])('ends only after the store has answered: %s', async (_, work) => {
-    const { job, events, release } = await beginJob(work)
-    const ended = job.catch(() => {})
-    await until(() => events.includes('storing'), 'the store to be asked')
-
-    // Long enough for a call that does not wait to end first. A slow machine cannot fail the test.
-    await Promise.race([ended, sleep(200)])
-    release()
-    await ended
-    expect(events).toEqual(['storing', 'stored', 'returned'])
+    expect(unsentBytes).toBeGreaterThan(0)
+    expect(events).toEqual(['stored', 'replied'])
   })
 })
 
@@ -281,6 +271,23 @@ describe('redirects', () => {
       const { writes } = await described('/write-and-redirect', post)
       expect(writes).not.toBe('zero')
       expect(here.current.history.writes.toString()).toBe(writes)
+    })
+  })
+
+  async function* rows() {
+    yield Buffer.from('a body')
+  }
+
+  test.each([
+    ['a generator', rows],
+    ['a Node stream', () => Readable.from(rows())],
+    ['a web stream', () => Readable.toWeb(Readable.from(rows()))],
+  ])('fail for an upload from %s, which would arrive empty', async (_, body) => {
+    const { here, origin, services } = await begin()
+    const upload = (path: string) => services.fetch(origin + path, { method: 'PUT', body: body(), duplex: 'half' } as RequestInit)
+    await here.session().run(async () => {
+      expect(await (await upload('/echo')).json()).toContain('a body')
+      await expect(upload('/echo-there')).rejects.toThrow('cannot be sent again')
     })
   })
 

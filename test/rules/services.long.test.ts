@@ -5,9 +5,11 @@ import { tidemark as onMysql } from '../../src/engines/mysql/index.js'
 import { tidemark as onPostgres } from '../../src/engines/postgres/index.js'
 import { readYourWrites } from '../../src/http/express.js'
 import { betweenServices } from '../../src/http/index.js'
+import { readToken } from '../../src/http/protocol/carrier.js'
 import { memoryTokenStore } from '../../src/index.js'
 import { Jar } from '../http/fixtures.js'
 import { configOf, DEFAULT_POLL_TIMEOUT, NEVER_STUCK } from '../support/database.js'
+import { PATIENCE_MS } from '../support/patience.js'
 import { whilePaused } from '../support/replicas.js'
 import { describeRule, newId, REPLICA } from './table/index.js'
 
@@ -16,7 +18,7 @@ const COUNT = 'SELECT id FROM notes WHERE id = '
 
 describeRule('tokens keep their meaning between services and users', { except }, servers => {
   /** A gateway and its service. Both have the routes below, and `/service/…` makes the gateway call the service. */
-  async function startSite({ config = {}, serviceNamesUsers = true } = {}) {
+  async function startSite({ config = {}, serviceNamesUsers = true, afterRead = async () => {} } = {}) {
     const tidemark = servers.engine === 'mysql' ? onMysql : onPostgres
     const options = configOf(servers.cluster, { ...NEVER_STUCK, store: memoryTokenStore(), ...config })
 
@@ -28,6 +30,11 @@ describeRule('tokens keep their meaning between services and users', { except },
       const found = result => `${(result.rows ?? result[0]).length} on ${db.currentSession.lastOutcome.node}`
 
       app.get('/note', async (req, res) => res.send(found(await pool.query(COUNT + Number(req.query.id)))))
+      app.get('/page', async (_, res) => {
+        await pool.query(COUNT + 0)
+        await afterRead()
+        res.send('served')
+      })
       app.get('/report', async (req, res) => {
         const read = transaction => transaction.query(COUNT + Number(req.query.id))
         res.send(found(await db.currentSession.transaction(read, { readOnly: true })))
@@ -59,7 +66,7 @@ describeRule('tokens keep their meaning between services and users', { except },
     for (const path of ['/note', '/report', '/service/note']) {
       await expect.poll(() => anonymous('GET', path, { id: 0 })).toBe(`0 on ${REPLICA}`)
     }
-    return { browser: () => client(new Jar()), withoutCookies: anonymous }
+    return { browser: (jar = new Jar()) => client(jar), withoutCookies: anonymous }
   }
 
   const untilOnReplica = (page: () => Promise<string>) => expect.poll(page).toContain(REPLICA)
@@ -81,15 +88,27 @@ describeRule('tokens keep their meaning between services and users', { except },
     ['before a service that names no user', { serviceNamesUsers: false }],
   ])('a gateway that reads nothing lets its users return to the replica, %s', async (_, options) => {
     const site = await startSite(options)
-    const send = site.browser()
+    const jar = new Jar()
+    const send = site.browser(jar)
     const note = { id: newId(), user: 'ann' }
-    await send('GET', '/service/note', note)
+    const isCertain = () => jar.tokens.length > 0 && jar.tokens.every(token => readToken(token)?.history.uncertain === false)
+    await expect.poll(() => send('GET', '/service/note', note).then(isCertain)).toBe(true)
     await untilOnReplica(() => send('GET', '/service/note', note))
 
     await whilePaused(servers.cluster, async () => {
       await servers.cluster.query('primary', `INSERT INTO notes VALUES (${note.id})`)
       expect(await send('GET', '/service/note', note)).toBe(`0 on ${REPLICA}`)
     })
+  })
+
+  test("a gateway passes a service's answer on while the primary is silent", async () => {
+    const { cluster } = servers
+    // The poll outlasts the test, so a gateway that waits for it never answers.
+    const config = { store: undefined, pollTimeoutMs: 8 * PATIENCE_MS }
+    const site = await startSite({ config, afterRead: () => cluster.freeze('primary') })
+    onTestFinished(() => cluster.thaw('primary'))
+
+    expect(await site.browser()('GET', '/service/page', { user: 'ann' })).toBe('served')
   })
 
   test.each(['read-your-writes', 'monotonic-reads'])(

@@ -65,9 +65,17 @@ function changesToGet(status: number, method: string): boolean {
 function checkRedirect(request: SentRequest, target: URL, becomesGet: boolean): void {
   if (!/^https?:$/.test(target.protocol)) throw new TypeError(`cannot follow a redirect to ${target}, which is not HTTP`)
 
-  if (!becomesGet && request.init.body instanceof ReadableStream) {
-    throw new TypeError(`cannot follow a redirect to ${target}: the request's body is a stream and cannot be sent again`)
+  if (!becomesGet && isStream(request.init.body)) {
+    const remedy = 'Send the request to that URL, or pass the body as a string, Buffer or Blob'
+    throw new TypeError(
+      `cannot follow a redirect to ${target}: the request's body is a stream and cannot be sent again. ${remedy}`,
+    )
   }
+}
+
+/** Node's `fetch` streams any async iterable. A used generator raises no error, and would be sent as an empty body. */
+function isStream(body: RequestInit['body']): boolean {
+  return Symbol.asyncIterator in Object(body)
 }
 
 function headersFor(request: SentRequest, target: URL, becomesGet: boolean): Headers {

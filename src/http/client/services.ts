@@ -3,12 +3,11 @@
 import type { Session } from '../../core/session/session.js'
 import { checkDatabase } from '../../core/support/check-database.js'
 import { EMPTY_HISTORY, sameHistory } from '../../core/token/history.js'
-import { listItems, readToken, TOKEN_HEADER } from '../protocol/carrier.js'
+import { listItems, TOKEN_HEADER } from '../protocol/carrier.js'
 import { EXPIRED_HEADER, expiredNoteFor } from '../protocol/expired-note.js'
 import { checkHeader, checkOrigins } from '../protocol/origins.js'
 import { mayWrite } from '../request/request-facts.js'
 import { followRedirects, type SendRequest } from './follow-redirects.js'
-import { readWhileWaiting } from './read-while-waiting.js'
 
 export interface ServicesOptions {
   /**
@@ -65,8 +64,9 @@ export function betweenServices(db: { readonly currentSession: Session | undefin
   const allowed = checkOrigins(origins, 'betweenServices')
   checkHeader(header, 'betweenServices')
 
-  /** Sends one request. The token store may still lack the service's writes afterwards. */
-  const exchange: Services['call'] = async (method, url, send) => {
+  // After the answer, a call waits for nothing: the caller's timeout still runs, and would abort the unread body. The middleware
+  // or `session.run()` waits for the token store instead.
+  const call: Services['call'] = async (method, url, send) => {
     const session = db.currentSession
     if (session === undefined || !allowed.has(new URL(url).origin)) return send({})
     const lookup = session.startLookup()
@@ -74,24 +74,16 @@ export function betweenServices(db: { readonly currentSession: Session | undefin
     // Sent even when empty, because the header asks the service to answer by header.
     const token = sameHistory(session.causal.floors.addTimedTo(session.history), EMPTY_HISTORY) ? '' : session.token()
     const note = expiredNoteFor(session, token)
+    if (shouldSettle(session)) void session.settleByPrimary()
+
     try {
       const answer = await send({ [header]: token, ...(note && { [EXPIRED_HEADER]: note }) })
-      await acceptAnswer(session, answer, header, mayWrite(method))
+      acceptAnswer(session, answer, header, mayWrite(method))
       return answer
     } catch (error) {
       // Some clients reject when the status is an error, and put the answer into the error.
-      await acceptAnswer(session, (error as { readonly response?: unknown } | undefined)?.response, header, mayWrite(method))
+      acceptAnswer(session, (error as { readonly response?: unknown } | undefined)?.response, header, mayWrite(method))
       throw error
-    }
-  }
-
-  const call: Services['call'] = async (method, url, send) => {
-    const session = db.currentSession
-    if (session === undefined || !allowed.has(new URL(url).origin)) return send({})
-    try {
-      return await exchange(method, url, send)
-    } finally {
-      await waitForStore(session)
     }
   }
 
@@ -107,9 +99,9 @@ export function betweenServices(db: { readonly currentSession: Session | undefin
     const sent: RequestInit = { ...init, headers: init.headers ?? request?.headers ?? {} }
     // Sending uses up the body of a `Request`. A redirect may need it again.
     const spare = redirect === 'follow' && init.body == null && request?.body != null ? request.clone() : undefined
-    const first = await exchange(method, url, send(input, sent))
+    const first = await call(method, url, send(input, sent))
     if (redirect !== 'follow') return first
-    const step: SendRequest = (next, by, own) => exchange(by, next, send(next, own))
+    const step: SendRequest = (next, by, own) => call(by, next, send(next, own))
     const again = { ...sent, body: init.body ?? null, signal: init.signal ?? request?.signal ?? null }
     return followRedirects(first, { url, method, init: again, spare }, step)
   }
@@ -118,13 +110,7 @@ export function betweenServices(db: { readonly currentSession: Session | undefin
     const session = db.currentSession
     const url = new URL(input instanceof Request ? input.url : String(input))
     if (session === undefined || !allowed.has(url.origin)) return globalThis.fetch(input, init)
-
-    const response = await fetchWithTokens(url, input, init).catch(async (error: unknown) => {
-      await waitForStore(session)
-      throw error
-    })
-    const storing = waitForStore(session)
-    return storing === undefined ? response : readWhileWaiting(response, storing)
+    return fetchWithTokens(url, input, init)
   }
 
   return { fetch, call }
@@ -135,35 +121,28 @@ type FetchInput = Parameters<typeof globalThis.fetch>[0]
 /** Status codes by which a gateway reports that it lost the answer of the service behind it. */
 const ANSWER_LOST = [502, 504]
 
-/** Adds the service's writes to the session. Never rejects. */
-async function acceptAnswer(session: Session, answer: unknown, header: string, isWrite: boolean): Promise<void> {
+/** Adds the service's writes to the session. */
+function acceptAnswer(session: Session, answer: unknown, header: string, isWrite: boolean): void {
   const { headers, status, statusCode } = (answer ?? {}) as Partial<Record<'headers' | 'status' | 'statusCode', unknown>>
   const tokens = listItems(headerValue(headers, header))
   const isLost = headers === undefined || ANSWER_LOST.includes(Number(status ?? statusCode))
   if (tokens.length > 0) session.merge(...tokens)
   else if (isWrite && isLost) session.causal.doubt()
   if (tokens.length > 0 || (isWrite && isLost)) session.reportWrite(isWrite)
-
-  if (shouldSettle(session, tokens)) await session.settleByPrimary()
-}
-
-/** Resolves when the token store has the service's writes. `undefined`: it has them, or the middleware waits for that. */
-function waitForStore({ storing, onStoring, needs }: Session): Promise<void> | undefined {
-  const isResponseHeld = onStoring !== undefined && needs.request?.isOver === false
-  return isResponseHeld ? undefined : storing
 }
 
 /**
  * Usually a read makes an uncertain session certain. A gateway that never reads would return the uncertainty to its client, and
  * pass it to the service with every later call. The service's token cannot settle it, because the service may have refused ours.
- * So the gateway queries the primary's position itself, once a certain token suggests that the primary answers.
+ *
+ * So the gateway queries the primary's position itself, while the call is in flight. If the primary answers too late, the client's
+ * next request tries again. That position cannot settle a lost answer of this call: see `CausalHistory.doubts`.
  */
-function shouldSettle({ history, needs, user, clientTokens, region }: Session, tokens: readonly string[]): boolean {
+function shouldSettle({ history, needs, user, clientTokens, region }: Session): boolean {
   if (!history.uncertain || history.lateUntil !== undefined || !needs.usesTokens || region !== undefined) return false
 
   // A client with only credentials may keep no token, and would pay for the query in every request.
-  const isRemembered = user !== undefined || clientTokens.accepted.length > 0
-  return isRemembered && tokens.some(token => readToken(token)?.history.uncertain === false)
+  return user !== undefined || clientTokens.accepted.length > 0
 }
 
 function headerValue(headers: unknown, name: string): string | null {

@@ -10,8 +10,13 @@ const holds = new WeakMap<object, Set<Promise<void>>>()
 /** `until` must not reject. */
 export function holdResponse(res: ServerResponse, until: Promise<void>): void {
   const socket = res.req?.httpVersionMajor === 1 ? res.req.socket : undefined
-  if (socket instanceof Socket) void hold(socket, until, corkSocket)
+  if (socket instanceof Socket) holdSocket(socket, until)
   else void hold(res, until, deferCalls)
+}
+
+/** For a socket that carries only one client's messages. `until` must not reject. */
+export function holdSocket(socket: Socket, until: Promise<void>): void {
+  void hold(socket, until, corkSocket)
 }
 
 async function hold<T extends object>(target: T, until: Promise<void>, begin: (target: T) => () => void): Promise<void> {
