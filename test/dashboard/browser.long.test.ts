@@ -117,7 +117,7 @@ describe.skipIf(chromiumMissing !== undefined)(`in Chromium${title}`, () => {
   })
 
   test.each([
-    { useReplicas: true, expected: /^Reads on replicas\s+Replicas served 75 % of 100 reads\.\s*$/ },
+    { useReplicas: true, expected: /^Reads on replicas since this process started\s+Replicas served 75 % of 100 reads\.\s*$/ },
     { useReplicas: false, expected: /switched off.*Dry run: replicas could serve 75% of 100 reads.*25% ran outside a session/s },
   ])('leads with the share of reads on replicas, without SQL (useReplicas: $useReplicas)', async ({ useReplicas, expected }) => {
     await cluster.caughtUp()
@@ -213,6 +213,25 @@ describe.skipIf(chromiumMissing !== undefined)(`in Chromium${title}`, () => {
     expect(await text('#explanation .answer')).toMatch(/would serve it\.$/)
     expect(await text('#explanation')).toContain('It needs a server that has applied')
     expect(wrong).toEqual([])
+  })
+
+  test('a link explains its token, which then leaves the address', async () => {
+    await open()
+    const session = db.session(undefined, { user: 'ada' })
+    await session.query('SELECT 1')
+    await session.query('INSERT INTO notes VALUES (3)')
+
+    await page.goto(`${served.url}#${new URLSearchParams({ token: session.token(), user: 'ada' })}`)
+
+    await expect.poll(() => text('main > section:first-child')).toContain('It needs a server that has applied')
+    expect([page.url(), wrong]).toEqual([served.url, []])
+  })
+
+  test('every number says what it counts', async () => {
+    await open()
+    const meanings = await page.locator('#numbers .meaning').allInnerTexts()
+    expect(meanings).toHaveLength(await page.locator('#numbers dt').count())
+    expect(meanings).not.toContain('undefined')
   })
 
   test.each(['light', 'dark'] as const)('at phone width, %s: nothing sticks out, and it can be read', async colorScheme => {

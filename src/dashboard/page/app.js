@@ -213,13 +213,29 @@ function describeOffload({ reads, replicaShare }) {
 
 function showOffload({ numbers, dryRun }) {
   $('#offload').dataset.state = dryRun ? 'dry-run' : 'on'
-  $('#offload small').hidden = !dryRun
+  $('#offload small').textContent = dryRun
+    ? 'since they were switched off: the primary serves every read'
+    : 'since this process started'
   $('#offload p').textContent = dryRun?.headline ?? describeOffload(numbers)
   $('#offload ul').replaceChildren(...(dryRun?.details ?? []).map(detail => element('li', {}, detail)))
 }
 
-function showNumbers(state) {
-  const { numbers } = state
+/** What each number counts. */
+const MEANINGS = {
+  reads: 'served by any server or cache',
+  fallbacks: 'of reads went to the primary or got a weaker guarantee, because no replica qualified',
+  'failed reads': 'that no server could serve',
+  violations: 'canary reads that missed their write',
+  'reads in other regions': 'served by a remote region',
+  'canary reads': 'tests that wrote a row and read it back',
+  writes: 'committed, or with an unknown result',
+  'skipped a replica': 'writes that did not wait for an out-of-sync replica',
+  'possibly lost writes': 'reported to sessions after a failover',
+  failovers: 'changes of the primary',
+  'reads waiting': 'right now, for a replica to catch up',
+}
+
+function showNumbers({ numbers }) {
   const shown = [
     ['reads', whole.format(numbers.reads)],
     ['fallbacks', share(numbers.fallbackShare), numbers.fallbackShare > 0.05 ? 'warn' : ''],
@@ -239,10 +255,19 @@ function showNumbers(state) {
   ]
   $('#numbers').replaceChildren(
     ...shown.map(([name, value, mark = '']) =>
-      element('div', { 'data-state': mark }, element('dt', {}, name), element('dd', {}, value)),
+      element(
+        'div',
+        { 'data-state': mark },
+        element('dt', {}, name),
+        element('dd', {}, value),
+        element('dd', { class: 'meaning' }, MEANINGS[name]),
+      ),
     ),
   )
 }
+
+/** A bar that repeats a number beside it, so screen readers skip it. */
+const bar = fraction => element('meter', { min: '0', max: '1', value: String(fraction), 'aria-hidden': 'true' })
 
 function showRungs(rungs) {
   const total = rungs.reduce((sum, { reads }) => sum + reads, 0)
@@ -251,33 +276,35 @@ function showRungs(rungs) {
       element(
         'tr',
         {},
-        element('th', { scope: 'row' }, rung, element('meter', { min: '0', max: '1', value: String(total ? reads / total : 0) })),
+        element('th', { scope: 'row' }, rung, bar(total ? reads / total : 0)),
         element('td', { class: 'n' }, whole.format(reads)),
         element('td', { class: 'n' }, share(total ? reads / total : null)),
-        element('td', { class: 'n' }, short.format(perSecond)),
+        element('td', { class: 'n' }, whole.format(Math.round(perSecond))),
       ),
     ),
   )
 }
 
 function showReasons(reasons, total) {
-  const rows = reasons.map(({ reason, meaning, reads }) => {
-    const bar = element('meter', { min: '0', max: '1', value: String(reads / total), 'aria-hidden': 'true' })
-    return element(
+  const rows = reasons.map(({ reason, meaning, reads }) =>
+    element(
       'tr',
       {},
-      element('th', { scope: 'row' }, element('strong', {}, reason), `: ${meaning}`, bar),
+      element('th', { scope: 'row' }, element('strong', {}, reason), `: ${meaning}`, bar(reads / total)),
       element('td', { class: 'n' }, whole.format(reads)),
       element('td', { class: 'n' }, share(reads / total)),
-    )
-  })
+    ),
+  )
   const none = element('tr', {}, element('td', { class: 'note', colspan: '3' }, 'none'))
   $('#reasons tbody').replaceChildren(...(rows.length > 0 ? rows : [none]))
 }
 
 function showEvents(id, events, text) {
   const items = events.map(event => element('li', {}, element('time', {}, time(event.at)), text(event)))
-  $(id).replaceChildren(...(items.length > 0 ? items : [element('li', { class: 'none' }, 'none')]))
+  const list = $(id)
+  list.replaceChildren(...(items.length > 0 ? items : [element('li', { class: 'none' }, 'none')]))
+  // A list that scrolls must be reachable by keyboard.
+  list.tabIndex = list.scrollHeight > list.clientHeight ? 0 : -1
 }
 
 function showBudgets(budgets) {
@@ -384,6 +411,21 @@ $('#explain').addEventListener('submit', async event => {
   }
 })
 
+/** Explains the token of a link that ends in `#token=…&user=…`. Browsers send no fragment, so it appears in no access log. */
+function explainLinkedToken() {
+  const linked = new URLSearchParams(location.hash.slice(1))
+  if (!linked.has('token')) return
+
+  const form = /** @type {HTMLFormElement} */ ($('#explain'))
+  for (const input of form.querySelectorAll('input')) input.value = linked.get(input.name) ?? ''
+  history.replaceState(null, '', location.pathname + location.search)
+  form.requestSubmit()
+  // The sections above it are empty until the first state arrives, and would push it out of view.
+  $('#main').prepend(/** @type {HTMLElement} */ (form.parentElement))
+}
+
+explainLinkedToken()
+addEventListener('hashchange', explainLinkedToken)
 addEventListener('resize', resize)
 // The charts read the colours of their axes only when they are drawn.
 matchMedia('(prefers-color-scheme: dark)').addEventListener('change', () => {
