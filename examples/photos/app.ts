@@ -5,7 +5,8 @@ import express from 'express'
 import { readYourWrites } from 'tidemark/express'
 import { type TidemarkConfig, tidemark } from 'tidemark/postgres'
 import { Notifier } from './notifier.js'
-import { albumRoutes, notReadyPage, sharingRoutes } from './routes.js'
+import { albumRoutes, notFoundPage, notReadyPage, sharingRoutes } from './routes.js'
+import { identifyVisitor, visitorOf } from './visitor.js'
 
 export async function createApp(config: TidemarkConfig, replicaUrl: string, port = 0) {
   const db = await tidemark({ ...config, guarantee: 'read-your-writes' })
@@ -14,10 +15,10 @@ export async function createApp(config: TidemarkConfig, replicaUrl: string, port
   const app = express()
   app.use(express.static(join(import.meta.dirname, 'public')))
   app.use(express.urlencoded())
-  // Every visitor is the same user here. Return the ID from your authentication instead.
-  app.use(readYourWrites(db, { user: () => 'demo' }))
+  app.use(identifyVisitor)
+  app.use(readYourWrites(db, { user: visitorOf }))
   app.use(albumRoutes(db), sharingRoutes(db, notifier))
-  app.use(notReadyPage)
+  app.use(notFoundPage, notReadyPage)
 
   const server = app.listen(port, '127.0.0.1')
   await once(server, 'listening')

@@ -34,6 +34,10 @@ export function notReady(): string {
   return page('Almost ready', 'Your changes are saved. This page reloads until the album has them.', '')
 }
 
+export function notFound(): string {
+  return page('Not found', 'There is no such page. Another visitor’s new photo takes a few seconds to appear.', '')
+}
+
 function page(title: string, hint: string, body: string): string {
   const albums = ALBUMS.map(name => `<a href="/albums/${name}">${titleOf(name)}</a>`).join('')
   return `<!doctype html>
@@ -42,6 +46,7 @@ function page(title: string, hint: string, body: string): string {
     <title>${escapeHtml(title)}</title>
     <link rel="icon" href="data:,">
     <link rel="stylesheet" href="/style.css">
+    <script src="/submit-once.js"></script>
     <nav><a href="/">Feed</a>${albums}<a href="/notifications">Notifications</a></nav>
     <main><h1>${escapeHtml(title)}</h1><p>${hint}</p>${body}</main>`
 }

@@ -1,7 +1,7 @@
 // Each route shows one strategy. docs/advanced/strategies.md and degraded-pages.md explain them.
 import { and, desc, eq } from 'drizzle-orm'
 import { drizzle } from 'drizzle-orm/node-postgres'
-import { type ErrorRequestHandler, Router } from 'express'
+import { type ErrorRequestHandler, type RequestHandler, Router } from 'express'
 import { appliedOn, NotReadyError, notReady, replica, wait } from 'tidemark'
 import { sessionOf } from 'tidemark/express'
 import type { Tidemark } from 'tidemark/postgres'
@@ -15,7 +15,7 @@ export function albumRoutes(db: Tidemark): Router {
 
   router.post('/albums/:album', async (req, res) => {
     const { album } = req.params
-    const caption = String(req.body?.caption || 'Untitled')
+    const caption = String(req.body?.caption ?? '').trim() || 'Untitled'
 
     const scope = `album:${album}`
     const [photo] = await db.withOptions({ scope }, () => orm.insert(photos).values({ album, caption }).returning())
@@ -77,6 +77,10 @@ export function sharingRoutes(db: Tidemark, notifier: Notifier): Router {
   })
 
   return router
+}
+
+export const notFoundPage: RequestHandler = (_req, res) => {
+  res.status(404).send(pages.notFound())
 }
 
 export const notReadyPage: ErrorRequestHandler = (error, _req, res, next) => {

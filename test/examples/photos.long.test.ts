@@ -96,6 +96,40 @@ describe.skipIf(chromiumMissing)('the photo app', () => {
     expect(await page.getByRole('listitem').innerText()).toBe(`Shared with you: ${caption}`)
   })
 
+  test("another visitor does not get it from its author's cache", async () => {
+    const other = await browser.newPage()
+    onTestFinished(() => other.close())
+    // A visitor's first page needs every commit, and so bypasses the cache.
+    await other.goto(`${app.url}/albums/dunes`)
+    await page.reload()
+    expect(await shownText()).toContain('Syncing')
+
+    const response = await other.goto(page.url())
+    expect(response!.headers()['tidemark-freshness']).not.toBe('cached')
+  })
+
+  test('a double click submits the form once', async () => {
+    await open('/albums/dunes')
+    await page.getByLabel('Caption').fill('Twice')
+    // Counts the submissions, and keeps the page, as while the first response is pending.
+    await page.evaluate(`{
+      window.submissions = 0
+      addEventListener('submit', event => {
+        event.preventDefault()
+        submissions++
+      })
+    }`)
+
+    await page.getByRole('button', { name: 'Add photo' }).dblclick()
+    expect(await page.evaluate('submissions')).toBe(1)
+  })
+
+  test.each(['/nowhere', '/albums/nowhere', '/albums/dunes/999'])('%s gets a page that leads back', async path => {
+    expect((await open(path)).status()).toBe(404)
+    expect(await shownText()).toContain('Not found')
+    expect(await page.getByRole('link', { name: 'Feed' }).count()).toBe(1)
+  })
+
   test('a photo that does not exist cannot be shared', async () => {
     await cluster.resume(REPLICA)
     const response = await page.request.post(new URL('/albums/harbour/999/share', page.url()).href)
