@@ -24,6 +24,15 @@ test('answers for the text that it is given, however texts alternate', () => {
   expect(texts.map(text => cache.get(text).statement.kind)).toEqual(['read', 'read', 'write', 'write', 'read', 'read'])
 })
 
+test.each([
+  ["copy t to '/export.csv'", 'write'],
+  ['copy t to /* nightly */ $$/export.csv$$ (format csv)', 'write'],
+  ["copy (select stdout from t) to E'/export.csv'", 'write'],
+  ["copy (select a similar to 'b' from t) to STDOUT (null 'c')", 'read'],
+])('%s is a %s, also without its values', (text, kind) => {
+  expect(new StatementCache().get(text).statement.kind).toBe(kind)
+})
+
 test('keeps the verdict until the catalog is replaced', () => {
   const classified = new StatementCache().get('select app.f()')
   expect(classified.classifyWith(emptyCatalog).verdict).toMatchObject({ allowed: false, unknown: true })

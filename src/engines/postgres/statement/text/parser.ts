@@ -83,10 +83,34 @@ export function parse(text: string): { readonly statements: readonly Fields[] } 
   if (!isShallow(text)) return { failure: TOO_DEEP }
   try {
     const statements = parseSync(text).stmts ?? []
-    return { statements: statements.map(each => (each.stmt ?? {}) as Fields) }
+    return { statements: statements.map(each => withFileName((each.stmt ?? {}) as Fields, text)) }
   } catch (error) {
     return { failure: failureOf(error) }
   }
+}
+
+/**
+ * The parse tree leaves out an empty file name, so `COPY … TO ''` looks like `COPY … TO STDOUT`. Every export to a file has
+ * that name once its values are taken out (`without-values.ts`), and it must write its file on the primary's machine.
+ */
+function withFileName(statement: Fields, text: string): Fields {
+  const copy = statement.CopyStmt as Fields | undefined
+  if (copy === undefined || copy.is_from || copy.filename !== undefined || onlyCopiesToClient(text)) return statement
+  return { CopyStmt: { ...copy, filename: '' } }
+}
+
+/** Whether each TO outside parentheses is followed by STDOUT or its synonym STDIN. */
+function onlyCopiesToClient(text: string): boolean {
+  const words = tokens(text)?.map(token => token.toLowerCase())
+  if (words === undefined) return false
+
+  let depth = 0
+  for (const [at, word] of words.entries()) {
+    if (word === '(') depth++
+    else if (word === ')') depth--
+    else if (word === 'to' && depth === 0 && words[at - 1] !== '.' && !/^std(out|in)$/.test(words[at + 1] ?? '')) return false
+  }
+  return true
 }
 
 /**
