@@ -96,10 +96,8 @@ function answerOf(socket: Socket): Promise<Buffer> {
 async function transcriptOf(url: string, requests: string): Promise<string> {
   const socket = await logIn(url)
   socket.write(requests + END, 'latin1')
-  // A BEGIN that the proxy has answered leaves no portal. Executing it again fails as on the server, but with another code.
-  const codeOf = (message: Buffer) => wire.readError(message).code.replace('55000', '34000')
   const isReport = (type?: number) => type === wire.BACK.error || type === wire.BACK.notice
-  const shown = (message: Buffer) => (isReport(message[0]) ? codeOf(message) : message.toString('latin1', 5))
+  const shown = (message: Buffer) => (isReport(message[0]) ? wire.readError(message).code : message.toString('latin1', 5))
   return JSON.stringify(cutAtOnce(await answerOf(socket)).map(message => String.fromCharCode(message[0]!) + shown(message)))
 }
 

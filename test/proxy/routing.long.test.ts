@@ -161,6 +161,20 @@ const CONVERSATIONS: Record<string, readonly [string, ...Turn[]]> = {
     [[parse('', 'table three'), wire.bind('', ''), fetchRows('', 1), SYNC]],
     [[fetchRows('', 1), describePortal(), SYNC]],
   ],
+  'the portal of a BEGIN': [
+    'primary',
+    [[...extended('begin'), SYNC]],
+    [[describePortal(), SYNC]],
+    [[fetchRows('', 0), SYNC]],
+    ...simple('rollback', 'select 1'),
+  ],
+  'the portal of a SET TRANSACTION, behind a named one': [
+    'primary',
+    [[...extended('begin'), ...extended('set transaction read only'), SYNC]],
+    [[parse('s', 'show transaction_read_only'), wire.bind('other', 's'), wire.execute('other'), SYNC]],
+    [[describePortal(), SYNC]],
+    ...simple('insert into three values (4)', 'rollback', 'select 1'),
+  ],
   'reads with a row limit in a transaction': [
     'replica',
     ...simple('begin'),
@@ -244,6 +258,7 @@ const CONVERSATIONS: Record<string, readonly [string, ...Turn[]]> = {
     [[copyData('4\n'), COPY_DONE, SYNC]],
     ...simple('copy loaded to stdout'),
   ],
+  'COPY to a file': ['primary', ...simple('copy loaded to stdout', "copy loaded to 'a relative path, which is refused'")],
   'a prepared statement right behind COPY': [
     'primary',
     [[parse('s', READ), ...run('s'), SYNC]],

@@ -201,6 +201,7 @@ export class Router {
     const answers = steps.flatMap(step => answerTo(step, result))
     if ('error' in result) return this.#refuse(request, Buffer.concat([...answers, result.error]))
     this.#log?.noteAnswered(steps)
+    client.transaction.noteAnswered(steps)
 
     const report = tokens.report()
     if (report !== undefined) answers.push(report)

@@ -35,7 +35,10 @@ export class Transaction {
   #begin = ''
   /** Those of the BEGIN, and then those of each SET TRANSACTION that belongs to it. The last of a kind holds. */
   #modes = ''
-  /** The Bind of a read with a row limit that a replica has served. Its portal has no more rows, but the client may ask. */
+  /**
+   * The Bind of the unnamed portal, if the primary lacks it: a read with a row limit that a replica has served, or a BEGIN or
+   * SET TRANSACTION that the proxy has answered. The portal has no more rows, but the client may ask.
+   */
   #portal: WireStep | undefined
 
   /** Whether a transaction is open whose reads may use replicas. */
@@ -77,6 +80,13 @@ export class Transaction {
     return true
   }
 
+  /** The proxy has answered the statement of `steps`, which has replaced the unnamed portal unless it was empty. */
+  noteAnswered(steps: Request): void {
+    const shape = steps.at(-1)?.shape
+    if (shape?.tag === 'EMPTY') return
+    this.#portal = shape?.modes === undefined ? undefined : steps.findLast(({ type }) => type === FRONT.bind)
+  }
+
   /** A replica has served `request`. */
   noteRead(request: Request): void {
     if (!this.canMove) return
@@ -111,13 +121,17 @@ export class Transaction {
       return this.leave()
     }
 
-    if (this.phase === 'deferred') await primary.query(this.#begin + (this.#hasRead ? AFTER_READS : ''))
-    this.phase = 'movable'
     const next = request.find(({ type, portal }) => portal === '' || type === FRONT.query)?.type
-    if (portal === undefined || next === FRONT.bind || next === FRONT.query) return
+    const kept = next === FRONT.bind || next === FRONT.query ? undefined : portal
+    const isOfBegin = kept?.shape?.text === this.#begin
+    if (this.phase === 'deferred') {
+      await (isOfBegin ? primary.perform(emptied(kept)) : primary.query(this.#begin + (this.#hasRead ? AFTER_READS : '')))
+    }
+    this.phase = 'movable'
+    if (kept === undefined || isOfBegin) return
 
-    this.leave()
-    await primary.perform(emptied(portal))
+    if (kept.shape?.modes === undefined) this.leave()
+    await primary.perform(emptied(kept))
   }
 }
 
