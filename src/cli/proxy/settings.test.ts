@@ -17,7 +17,7 @@ test.each([
 
 test.each([
   [`${TWO} balanced`, 'nothing after it'],
-  [`${TWO}\\n`, 'nothing after it'],
+  [`${TWO}\\n`, 'a backslash'],
   [`${TWO}no-replicas`, 'alone on its line'],
   [`${TWO} no-replicas`, 'alone on its line'],
   ['no-replicas=false', 'alone on its line'],

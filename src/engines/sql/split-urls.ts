@@ -12,12 +12,42 @@ const PARTS = /^([^/]*\/\/(?:[^/?#]*@)?)([^/?#]*)([^?]*)(?:\?(.*))?$/s
 /** Text behind the host that looks like the end of a password, followed by the real host. */
 const REST_OF_PASSWORD = /^(?:[?#][^=]*@|[^?]*@[^?]*[/:])/
 
-/** Splits a list of URLs at commas, semicolons, spaces and line breaks. An empty text holds no URL. */
+/** A `#` beside a separator, or a semicolon that begins a line with a URL. */
+const COMMENT = /(?:^|[\s,;])#|#[\s,;]|^[ \t]*;[ \t]*[a-z][\w+.-]*:\/\//im
+const UP_TO_HOST = /^[^/]*\/\/[^/?#]*@/
+const PASSWORD_OPTION = /password=[^&\r\n]*/g
+/** What a driver would take for a part of a host, of the database's name, or of the last option. */
+const LEFTOVERS: readonly (readonly [pattern: RegExp, what: string])[] = [
+  [/[\s,;](?:undefined|null)(?![^\s,;])/, '"undefined" or "null"; check the variables that the list is made of'],
+  [/\\n?$|\\n[a-z]+:\/\//, 'a backslash; remove it, and separate URLs by commas, spaces or real line breaks'],
+  [/\s(?:\/\/|--)(?:\s|$)|[^\s,][ \t]*[\r\n]/, 'a text that is no URL; remove it'],
+]
+
+/**
+ * Splits a list of URLs at commas, semicolons, spaces and line breaks. An empty text holds no URL. Throws
+ * {@link ConfigurationError} for a comment, and for other leftovers behind a URL.
+ *
+ * A comment is refused rather than skipped, because its end is unknown once a shell has joined the lines or split the words.
+ */
 export function splitList(text: string): string[] {
+  if (COMMENT.test(text)) {
+    throw new ConfigurationError(
+      'a list of URLs cannot have comments; remove the comment, with any URL in it. In a password, write # as %23',
+    )
+  }
+
   return text
     .split(BETWEEN_URLS)
     .map(withoutEnding)
     .filter(url => url !== '')
+    .map(refuseLeftovers)
+}
+
+function refuseLeftovers(url: string): string {
+  const withoutPasswords = url.replace(UP_TO_HOST, '').replace(PASSWORD_OPTION, 'password')
+  const [, what] = LEFTOVERS.find(([pattern]) => pattern.test(withoutPasswords)) ?? []
+  if (what !== undefined) throw new ConfigurationError(`a server's URL is followed by ${what}`)
+  return url
 }
 
 function withoutEnding(url: string): string {
