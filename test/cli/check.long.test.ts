@@ -76,8 +76,8 @@ test('blank lines are skipped, and count for the numbers of lines', async () => 
 
 test.each(['', '\n \n'])('the empty history %j is inconclusive: exit code 2', async text => {
   writeFileSync(file('empty.jsonl'), text)
-  const { code, stdout } = await cli.run(['check', file('empty.jsonl')])
-  expect([code, stdout]).toEqual([2, expect.stringContaining('Inconclusive')])
+  const { code, stdout, stderr } = await cli.run(['check', file('empty.jsonl')])
+  expect([code, stdout, stderr]).toEqual([2, '', expect.stringContaining('inconclusive: the history has nothing to check')])
   const json = await cli.run(['check', '--json', file('empty.jsonl')])
   expect([json.code, JSON.parse(json.stdout).inconclusive]).toEqual([2, true])
 })

@@ -25,6 +25,8 @@ Options:
 
 Exit codes: 0 no violations, 1 violations, 2 a file cannot be read or is malformed, or there is nothing to check.`
 
+const NOTHING_TO_CHECK = 'inconclusive: the history has nothing to check. Check that reads and writes were recorded.'
+
 export const checkCommand: Command = {
   name: 'check',
   summary: 'Check a history of reads and writes, recorded from any system',
@@ -45,13 +47,10 @@ export const checkCommand: Command = {
     // A recorder that wrote nothing must not pass for a system without violations.
     const inconclusive = report.ok && RULE_NAMES.every(rule => report.rules[rule].checked === 0)
     if (values.json === true) terminal.print(JSON.stringify({ ...report, inconclusive }, null, 2))
+    else if (inconclusive) terminal.fail(`tidemark check: ${NOTHING_TO_CHECK}`)
     else print(report, terminal)
-    if (inconclusive) {
-      const advice = 'Inconclusive: the history has nothing to check. Check that reads and writes were recorded.'
-      if (values.json !== true) terminal.print('', terminal.paint('yellow', advice))
-      return EXIT.INCONCLUSIVE
-    }
 
+    if (inconclusive) return EXIT.INCONCLUSIVE
     return report.ok ? EXIT.OK : EXIT.FAILED
   },
 }
