@@ -1,22 +1,53 @@
-/** Takes the values out of a MySQL text, for the list of statements on the primary. It decides no routing. */
+/** Takes the values out of a MySQL text, for the lists of statements and the log. It decides no routing. */
+import { endOfComment, endOfQuote, opensComment } from './tokenize.js'
 
 /** More than the list shows, even if most of it is values. */
 const MAX_CHARACTERS = 8_000
-const string = (quote: string) => String.raw`${quote}(?:[^${quote}\\]|\\[^]?|${quote}${quote})*(?:${quote}|$)`
-/** A name comes first, so that its digits and quotes stay. A string or a comment that does not end takes the rest. */
-const PARTS = new RegExp(
-  [
-    '(`[^`]*`|[a-z_$\\u0080-\\uffff][\\w$\\u0080-\\uffff]*)',
-    String.raw`(/\*[^]*?(?:\*/|$)|(?:--\s|#).*)`,
-    string("'"),
-    string('"'),
-    String.raw`\d[\w.]*`,
-  ].join('|'),
-  'gi',
-)
+/** A name is taken as a whole, so that its digits stay. */
+const NAME_OR_NUMBER = /([a-z_$\u0080-\uffff][\w$\u0080-\uffff]*)|\d[\w.]*/iy
+/** A server may read this comment as SQL or as hints. A string or a comment inside it may then hide its first closer. */
+const UNCERTAIN_COMMENT = /^\/\*(?:M?!|\+).*?(?:['"`#]|--|\/\*)/s
 
-/** Returns `text` with `?` for each string and number, with one `?` for a list of them, and without comments. */
+interface Part {
+  readonly shown: string
+  /** -1: nothing behind this part may be shown. */
+  readonly end: number
+}
+
+/**
+ * Returns `text` with `?` for each string and number, with one `?` for a list of them, and without comments. The result stops
+ * at the first string or comment whose end depends on the server or its `sql_mode`, because a value behind it could be taken
+ * for SQL.
+ */
 export function withoutValues(text: string): string {
-  const masked = text.slice(0, MAX_CHARACTERS).replace(PARTS, (_, name, comment) => name ?? (comment === undefined ? '?' : ' '))
+  const head = text.slice(0, MAX_CHARACTERS)
+  let masked = ''
+  for (let at = 0; at >= 0 && at < head.length; ) {
+    const { shown, end } = partAt(head, at)
+    masked += shown
+    at = end
+  }
   return masked.replace(/\(\s*\?(?:\s*,\s*\?)+/g, '(?')
+}
+
+function partAt(text: string, at: number): Part {
+  const char = text.charAt(at)
+  if (char === "'" || char === '"') {
+    const end = endOfQuote(text, at, true)
+    return end === endOfQuote(text, at, false) ? { shown: '?', end } : { shown: '? …', end: -1 }
+  }
+
+  if (char === '`') {
+    const end = endOfQuote(text, at, false)
+    return { shown: end < 0 ? '…' : text.slice(at, end), end }
+  }
+
+  if (opensComment(text, at)) {
+    const end = endOfComment(text, at)
+    return UNCERTAIN_COMMENT.test(text.slice(at, end)) ? { shown: '…', end: -1 } : { shown: ' ', end }
+  }
+
+  NAME_OR_NUMBER.lastIndex = at
+  const [word, name] = NAME_OR_NUMBER.exec(text) ?? []
+  return word === undefined ? { shown: char, end: at + 1 } : { shown: name ?? '?', end: at + word.length }
 }
