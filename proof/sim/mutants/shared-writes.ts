@@ -14,8 +14,8 @@ export const SHARED_WRITE_MUTANTS: readonly Mutant[] = [
     'share-is-not-awaited',
     'shareWrites() resolves before the store has the position',
     STORE,
-    'await Promise.all(keys.slice(',
-    'void Promise.all(keys.slice(',
+    'await Promise.all(keys.map(key => stored.raise(',
+    'void Promise.all(keys.map(key => stored.raise(',
   ),
   mutant(
     'commit-shares-nothing',

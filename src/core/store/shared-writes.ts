@@ -12,6 +12,7 @@
 import type { Cluster } from '../cluster/cluster.js'
 import { Position } from '../position/position.js'
 import { scopeId } from '../token/scope.js'
+import { ShareQueue } from './share-queue.js'
 import { NO_ANSWER, type StoredPositions } from './stored-positions.js'
 
 /** All releases must agree on this number, and on {@link keyOfObject}. */
@@ -35,6 +36,7 @@ export function keyOfObject(object: string): string {
 
 export class SharedWrites {
   readonly #context: SharedWritesContext
+  readonly #queue = new ShareQueue(MAX_KEYS_AT_ONCE, keys => this.#raiseAll(keys))
 
   constructor(context: SharedWritesContext) {
     this.#context = context
@@ -42,7 +44,7 @@ export class SharedWrites {
 
   /** Resolves when the store has every commit so far under each key, or when no process trusts the store. Never rejects. */
   share(keys: readonly string[]): Promise<void> {
-    return this.#context.stored.hold(this.#raiseAll(keys))
+    return this.#context.stored.hold(this.#queue.add(keys))
   }
 
   /** As {@link share}, for every user and object. */
@@ -62,14 +64,13 @@ export class SharedWrites {
     return entries.every(({ lineage }) => this.#context.cluster.isWritten(lineage))
   }
 
-  async #raiseAll(keys: readonly string[]): Promise<void> {
+  async #raiseAll(keys: readonly string[]): Promise<boolean> {
     const { stored, latestPosition } = this.#context
+    const position = await latestPosition()
 
-    for (let i = 0; i < keys.length; i += MAX_KEYS_AT_ONCE) {
-      const position = await latestPosition()
-      if (position === undefined) return stored.distrust()
-      await Promise.all(keys.slice(i, i + MAX_KEYS_AT_ONCE).map(key => stored.raise(key, position)))
-    }
+    if (position === undefined) await stored.distrust()
+    else await Promise.all(keys.map(key => stored.raise(key, position)))
+    return position !== undefined
   }
 
   async #lookUp(key: string): Promise<Position | undefined> {
