@@ -61,8 +61,9 @@ describeRule('the session cache and degraded reads work from an ORM', { except }
 
     /** A session with a write that the replica lacks, so that the cache would serve any value that it has. */
     async function author() {
-      const session = orm.db.session(undefined, { ladder: [sessionCache({ ttlMs: HOUR_MS })] })
-      await session.run(() => orm.query(insert()))
+      const earlier = orm.db.session()
+      await earlier.run(() => orm.query(insert()))
+      const session = orm.db.session(earlier.token(), { ladder: [sessionCache({ ttlMs: HOUR_MS })] })
 
       const put = () => session.put('note', { text: 'put' })
       const read = async () => (await session.cached('note', () => ({ text: 'loaded' }))).text

@@ -79,7 +79,7 @@ export async function readOwn<R>(
   let loaded = false
   const load = () => {
     loaded = true
-    return loadOwn(session, own, needed, context, read)
+    return loadOwn(session, own, { needed, scopes }, context, read)
   }
 
   // Only the session that loads remembers the bound of what the load has shown.
@@ -101,7 +101,7 @@ export async function readOwn<R>(
 async function loadOwn<R>(
   session: Session,
   own: OwnValue<R>,
-  needed: Position,
+  { needed, scopes }: { readonly needed: Position; readonly scopes: readonly ScopeId[] | undefined },
   context: OwnValuesContext,
   read: (cached: CacheEntry | undefined) => Promise<Served<R>>,
 ): Promise<Served<R>> {
@@ -110,7 +110,7 @@ async function loadOwn<R>(
   const { key } = own
 
   const entry = caches.get(author, key)
-  const isFresh = entry !== undefined && isNewEnough(entry, session, needed)
+  const isFresh = entry !== undefined && isNewEnough(entry, session, needed) && !caches.isOutdated(entry, scopes)
   const served = await read(isFresh ? entry : undefined)
 
   if (served.outcome.rung === 'sessionCache') {

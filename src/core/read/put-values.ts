@@ -12,7 +12,7 @@ import type { ReadFacts } from '../session/request-needs.js'
 import type { Session } from '../session/session.js'
 import { deepCopy } from '../support/deep-copy.js'
 import { describeError } from '../support/describe-error.js'
-import { isTokenless, neededBy } from '../token/history.js'
+import { allWrites, isTokenless, neededBy } from '../token/history.js'
 import type { ScopeId } from '../token/scope.js'
 import { asRows, isNewEnough, noteHit, publishCacheUse } from './own-values.js'
 
@@ -57,6 +57,25 @@ export function preparePut(session: Session, value: object, { log }: Context): K
   }
 }
 
+/**
+ * Whether a value that is put now may lack a write that its position would include.
+ *
+ * **The race.** A handler saves a caption, calls a slow service, writes an audit row, and puts the caption. A newer caption that
+ * was saved meanwhile lies before the audit row's position, so the value would pass for fresh. Likewise, two requests of one user
+ * each read a list, add a row and put the list without the other's row.
+ *
+ * **The rule.** Tidemark cannot see when a value was computed. So it must come from the session's first write, after which the
+ * session has needed no later position. And no other session of the user may have written since this one was opened.
+ */
+export function mayBeOutdated(session: Session, isInTransaction: boolean, { caches }: Context): boolean {
+  const { user, root, causal } = session
+  if (user !== undefined && caches.writers.lastWriteBeside(user, root.putOrigins) > root.openedAt) return true
+
+  const first = root.putOrigins.afterFirstWrite
+  if (first === undefined) return false
+  return isInTransaction || first.uncertain || !allWrites(first).includes(allWrites(causal.here))
+}
+
 /** A copy of the value that was put under `key`, if the rules of `sessionCache()` let it serve this read. */
 export async function findPutValue(
   session: Session,
@@ -98,6 +117,7 @@ function judge(entry: CacheEntry, session: Session, read: CachedRead, context: C
     return 'refused'
   }
   if (!isNewEnough(entry, session, neededBy(causal.here, guarantee, scopes))) return 'refused'
+  if (context.caches.isOutdated(entry, scopes)) return 'refused'
 
   const rung = ladder.find(({ name }) => name === DEFAULT_RUNG.name) ?? DEFAULT_RUNG
   const fence = fenceOf(causal.here, guarantee, cluster, scopes)

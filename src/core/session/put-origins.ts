@@ -1,5 +1,6 @@
-/** The transactions that a value of `session.put()` may come from. `transaction/pending-puts.ts` has the rule that uses them. */
+/** The writes that a value of `session.put()` may come from. `transaction/pending-puts.ts` and `read/put-values.ts` have the rules. */
 import type { Author, KeptValue } from '../routing/session-cache.js'
+import type { History } from '../token/history.js'
 
 /** An open transaction, which holds values until its commit. */
 export interface PutHolder {
@@ -9,6 +10,8 @@ export interface PutHolder {
 export class PutOrigins {
   /** The open transactions of a session and all its forks. */
   readonly open: Set<PutHolder>
+  /** Only at a root session: what the writer's reads needed right after the first write. `undefined`: there was none. */
+  afterFirstWrite: History | undefined
   readonly #parent: PutOrigins | undefined
   #hasRolledBack = false
 
@@ -18,7 +21,7 @@ export class PutOrigins {
     this.#parent = parent
   }
 
-  /** Whether the session, or a fork of it, has rolled back a write. A new fork starts without one. */
+  /** Whether the session, or a fork of it, has rolled back a write, or has reported a committed one as failed. A new fork starts without one. */
   get hasRolledBack(): boolean {
     return this.#hasRolledBack
   }

@@ -48,8 +48,13 @@ export async function acknowledge(
   return { ...write, acknowledged: reached, waitedMs }
 }
 
-/** Throws {@link NotAppliedError} if the write policy was not met in time, unless the policy's `onTimeout` is `return`. */
+/** Whether the write policy was not met in time, and its `onTimeout` asks for an error. */
+export function isReportedAsFailed(policy: WritePolicy, write: LastWrite): boolean {
+  return !write.acknowledged && policy.onTimeout !== 'return'
+}
+
+/** Throws {@link NotAppliedError} if the write {@link isReportedAsFailed}. */
 export function throwUnreached(policy: WritePolicy, write: LastWrite): void {
-  if (write.acknowledged || policy.onTimeout === 'return') return
+  if (!isReportedAsFailed(policy, write)) return
   throw new NotAppliedError(policy.name, write.position ?? 'an unknown position', write.waitedMs)
 }

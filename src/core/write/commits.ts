@@ -11,7 +11,7 @@ import type { LastWrite } from '../session/last-write.js'
 import type { Session } from '../session/session.js'
 import { settleWithin } from '../support/settle-within.js'
 import type { ScopeId } from '../token/scope.js'
-import { acknowledge, throwUnreached } from './acknowledgement.js'
+import { acknowledge, isReportedAsFailed, throwUnreached } from './acknowledgement.js'
 
 /** How a commit was sent, and whether the server acknowledged it. */
 export interface SentCommit {
@@ -60,7 +60,8 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
     }
 
     if (session === undefined) return undefined
-    caches.wrote(session.author, position)
+    caches.wrote(session.author, position, scopes)
+    if (session.user !== undefined) caches.writers.add(session.user, session.root.putOrigins)
     if (position !== undefined) return session.wrote(position, scopes, acknowledged && !isPending)
 
     session.causal.doubt(lineage, acknowledged)
@@ -155,6 +156,8 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
       this.#context.regions?.notePolicy(policy)
       return acknowledge(policy, position, this.#context, signal).then(write => {
         note(write)
+        // The caller may take the write for failed, and put a value without it.
+        if (isReportedAsFailed(policy, write)) for (const session of sessions) session.putOrigins.noteRollback()
         throwUnreached(policy, write)
       })
     }

@@ -42,6 +42,8 @@ export async function writeBy(
   value: string,
   cached = false,
 ): Promise<Written> {
+  // Each write stands for a request of its own, whose value may be cached.
+  if (cached) session.putOrigins.afterFirstWrite = undefined
   const [row] = rowsOf<Row>(await query(scratch.write, [key, value], cached ? { cache: key } : undefined))
   // A write that returns no row leaves nothing in the cache.
   if (cached && row === undefined) session.put(key, { value })

@@ -232,7 +232,7 @@ describe('cached()', () => {
   test.each(['the session', 'a fork'])(
     'loads after a rollback in %s and another write, like a read with the key',
     async where => {
-      const session = await authorWho({ id: 1 })
+      const session = db.session(undefined, { ladder: LASTING })
       const client = await (where === 'a fork' ? session.fork() : session).pool.connect()
       onTestFinished(() => client.release())
 
@@ -242,11 +242,17 @@ describe('cached()', () => {
 
       expect(await cachedOf(session)).toBe('loaded')
       expect((await session.query(NAME, [19], { cache: 'key' })).rows).toEqual([{ name: 'old' }])
-
-      await session.transaction(transaction => transaction.query(TOUCH).then(() => session.put('key', { id: 3 })))
-      expect(await cachedOf(session)).toEqual({ id: 3 })
     },
   )
+
+  test('keeps a value that is put inside transaction(), also after a rollback', async () => {
+    const session = db.session(undefined, { ladder: LASTING })
+    const undone = session.transaction(transaction => transaction.query(TOUCH).then(() => Promise.reject(new Error('undo'))))
+    await expect(undone).rejects.toThrow('undo')
+
+    await session.transaction(transaction => transaction.query(TOUCH).then(() => session.put('key', { id: 3 })))
+    expect(await cachedOf(session)).toEqual({ id: 3 })
+  })
 
   test('shares one copy with reads with the key, which can change neither', async () => {
     const value = { tags: ['sea'] }
