@@ -35,6 +35,18 @@ export const IN_SYNC_MUTANTS: readonly SourceMutant[] = [
       '...[]',
       missed('from an old writer with a smaller bound'),
     ],
+    [
+      'young-entry-is-enough',
+      '< youngMs ? youngMs : 0',
+      '< youngMs ? 0 : 0',
+      missed("from a new writer, when the reader's entry has ended unnoticed"),
+    ],
+    [
+      'no-entry-is-enough',
+      'return boundMs * (1 + CLOCK_MARGIN)',
+      'return 0',
+      missed('from a writer with the servers ac, when no process can publish its entry'),
+    ],
     ['skips-beside-0-2-0', 'oldServers !== undefined', 'false', missed('beside release 0.2.0, for which no replica is skipped')],
   ]),
   ...mutantsOf('src/core/commit-wait/awaited-replicas.ts', [

@@ -23,6 +23,8 @@ async function opened(config: Partial<SimulatedDatabaseConfig> = {}) {
   const open = (from: keyof typeof clocks) =>
     during(() => simulatedDatabase(cluster, { from, name: from, clock: clocks[from], ...common }))
   const [reader, writer] = [await open('reader'), await open('writer')]
+  // Until its entry is older than the bound, a process holds each write for that long.
+  await world.pass(110)
   const read = () =>
     during(async () => {
       const session = reader.session()
@@ -157,7 +159,7 @@ describe('a known user without a token, while others write steadily', () => {
 
   test('gets a cookie without a secret only after an in-doubt commit, and the next read replaces it', async () => {
     const { reader, during, readIn } = await busy({ secret: undefined })
-    const request = (headers = new Headers()) => tokenExchange(reader)(headers, { user: 'ann' })
+    const request = (headers = new Headers()) => tokenExchange(reader)(headers, { user: 'ann', method: 'GET' })
     const cookiesOf = ({ apply }: ReturnType<typeof request>) => {
       const response = new Headers()
       apply(response)

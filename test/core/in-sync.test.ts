@@ -6,6 +6,7 @@ import { primary } from '../../src/core/routing/primary.js'
 import { replica } from '../../src/core/routing/replica.js'
 import { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
 import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../src/engines/simulated/simulated-database.js'
+import { SimulatedNode } from '../../src/engines/simulated/simulated-node.js'
 import { simulatedRegions } from '../engines/simulated-regions.js'
 import { simulatedWorld } from '../engines/simulated-world.js'
 
@@ -167,6 +168,13 @@ describe('the log of a quiet site', () => {
     const { writeThrice, ofReader } = await quietSite()
     await writeThrice(10_000, 60)
     expect(ofReader().filter(line => line.includes('out of sync'))).toHaveLength(1)
+  })
+
+  test('names the lag in a process that only reads, and blames no other process', async () => {
+    const { writeThrice, ofReader } = await quietSite()
+    await writeThrice(10_000, 3)
+    await writeThrice(10_000, 3)
+    expect(ofReader()).toEqual([LAGS])
   })
 
   test('reports the end of the lag, and then a new one', async () => {
@@ -437,7 +445,6 @@ describe('no write is missed', () => {
   })
 
   test.each([
-    ['from a new writer that lacks the replica', 'a', 10_000, 0],
     ['from a new writer with a smaller bound', 'ab', 100, 0],
     ['from an old writer with a smaller bound', 'ab', 100, SETTLED_MS],
   ])('%s', async (_, ids, commitWaitMs, ageMs) => {
@@ -446,6 +453,52 @@ describe('no write is missed', () => {
     await pass(ageMs)
     await writer.write()
     await reader.read()
+  })
+
+  test('from a new writer that lacks the replica', async () => {
+    const { cluster, pass, start, delayLooks } = stage({ commitWaitMs: 500 })
+    const reader = await start('reader', 'ab')
+    delayLooks(reader)
+    const writer = await start('writer', 'a')
+    await pass(600)
+    expect((await reader.read()).node).toBe('b')
+    cluster.pauseReplay('b')
+    await writer.write()
+    await reader.read()
+  })
+
+  test("from a new writer, when the reader's entry has ended unnoticed", async () => {
+    const { cluster, start, delayLooks } = stage({ commitWaitMs: 1_000 })
+    const reader = await start('reader', 'ab')
+    expect((await reader.read()).node).toBe('b')
+    const release = delayLooks(reader)
+    let answer = () => {}
+    const answered = new Promise<void>(resolve => (answer = resolve))
+    const latest = reader.core.nodes[0]!.latest.bind(reader.core.nodes[0])
+    vi.spyOn(reader.core.nodes[0]!, 'latest').mockImplementation((...all) => answered.then(() => latest(...all)))
+    for (const backend of cluster.server('a').backends) if (backend.entry !== undefined) backend.terminate(undefined)
+    cluster.pauseReplay('b')
+
+    const writer = await start('writer', 'a')
+    await writer.write()
+    answer()
+    release()
+    await reader.read()
+  })
+
+  test.each(['a', 'ac'])('from a writer with the servers %s, when no process can publish its entry', async ids => {
+    const { cluster, pass, start } = stage({ commitWaitMs: 1_000 })
+    const behindPooler = vi.spyOn(SimulatedNode.prototype, 'showEntry').mockImplementation(async function (this: SimulatedNode) {
+      return { incarnation: this.node.incarnation!, connection: undefined, others: [] }
+    })
+    onTestFinished(() => behindPooler.mockRestore())
+    const [writer, reader] = [await start('writer', ids), await start('reader', 'ab')]
+    await pass(SETTLED_MS)
+    expect((await reader.read()).node).toBe('b')
+    cluster.pauseReplay('b')
+    await writer.write()
+    await reader.read()
+    expect(writer.lines).toContainEqual(expect.stringMatching(/waits for the whole 1000 ms. Connect to the servers directly/))
   })
 
   test('beside release 0.2.0, for which no replica is skipped', async () => {

@@ -84,6 +84,15 @@ function testInSync(cluster: () => Cluster, open: Open): void {
     await workUntil(job, web, 'the job pays, and the replica serves', () => pays() && web.last.reason === undefined)
   })
 
+  test('a new process holds its first write for the bound, even if it knows of no replica and no reader', async () => {
+    // The write must come within the bound of the start, also on a busy machine.
+    await until(async () => {
+      const job = await start({ nodes: [cluster().url('primary')], commitWaitMs: 1_000 })
+      await job.run(`INSERT INTO items VALUES (${++ids})`)
+      return job.last.reached
+    }, 'a write reports its wait')
+  })
+
   test('switched off, the primary serves, and no write waits', async () => {
     const off = await start({ useReplicas: false })
     await workUntil(off, off, 'the dry run', () => {

@@ -23,7 +23,8 @@
  * **A write skips a dead replica** in `#hold` below, which waits only for the replicas in `inSync.requiredWait`.
  * `replica-health.ts` finds the replica dead, and `replica-choice.ts` takes it out of this process's entry on the primary.
  * `wait-list.ts` drops it about two seconds later, when no reader's lease can name it. Until then, each write waits for the
- * bound. So does a write that must wait for a balanced address, where it sees only one of the servers.
+ * bound. So does a write that must wait for a balanced address, where it sees only one of the servers, and one
+ * whose own entry is missing or younger than the bound (`in-sync.ts`).
  *
  * **Nothing ends a hold early**: no signal, no full waiting room, no `close()`. The write is committed, and a caller that
  * learned of it sooner could miss it. Errors, rollbacks after writes and notifications are held, too: they may reveal a commit.
@@ -104,7 +105,7 @@ export class CommitWait {
     if (!isPending) this.#frequentCommits.count(authors)
 
     const commit = momentOf(this.#context.clock)
-    if (this.#hasOnlyPrimary && this.#inSync.isProven(commit)) return undefined
+    if (this.#hasOnlyPrimary && this.#inSync.isProven(commit) && this.#inSync.minimumHoldFor(commit) === 0) return undefined
 
     const hold = this.#hold(commit, position).finally(() => {
       this.#holds.delete(hold)
@@ -142,6 +143,7 @@ export class CommitWait {
 
     // 2. Choose the replicas to wait for, and use this commit to check their lag.
     const deadline = this.#deadline(commit)
+    const minimumMs = inSync.minimumHoldFor(commit)
     const awaited = new AwaitedReplicas(inSync.requiredWait, cluster, inSync.choice)
     const usesReplicas = inSync.readsFromReplicas || !awaited.isEmpty
     if (usesReplicas) void inSync.choice.health.checkLag(() => captured ?? queryPosition())
@@ -152,10 +154,11 @@ export class CommitWait {
     const position = needsQuery ? await this.#runUntil(deadline, queryPosition) : captured
     const reached = !mustWaitOutBound && (awaited.isEmpty || (await this.#waitForReplicas(awaited, position, deadline)))
     if (!reached) await sleepUntil(clock, deadline)
+    else if (minimumMs > 0) await sleepUntil(clock, commit.at + minimumMs)
 
-    // 4. Report the wait, unless there was no replica.
+    // 4. Report the wait, unless there was none.
     const waitedMs = clock.now() - commit.at
-    if (reached && this.#hasOnlyPrimary) {
+    if (reached && this.#hasOnlyPrimary && minimumMs === 0) {
       return { position: position?.toString(), policy: undefined, acknowledged: true, waitedMs: 0 }
     }
     publish('tidemark:acknowledged', () => {

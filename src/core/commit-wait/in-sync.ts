@@ -27,14 +27,23 @@
  * admit replicas. In another region a process does neither: its reads have a token's fence, and it writes only rows of
  * positions, which no such read looks for.
  *
- * **Known limit.** A new writer cannot see a reader whose entry has just ended with its connection. That reader's positions
- * count for one more bound. It can miss the write if it also has a replica or a greater bound that the writer lacks.
+ * **Some readers have no entry,** so a writer cannot know their replicas. It then holds each write for the bound, after which
+ * every position that counts was queried after the commit (`minimumHoldFor`).
+ *
+ * - A reader whose entry has just ended with its connection keeps its positions for one more bound, and at most for its lease.
+ *   Its next position query ends that lease, and its next exchange finds the new entry. So only a young entry needs the hold.
+ * - A reader behind a pooler never has an entry, but obeys those of others. If the writer has none either, nothing tells them
+ *   that their replicas differ. So a writer without an entry always needs the hold.
+ *
+ * **Known limits.** A reader without an entry can miss a write if its bound is greater than the writer's. Behind a pooler it
+ * also takes up to a lease to find a new entry, and can miss that writer's commits meanwhile if it has another replica.
  */
 import type { Node } from '../node/node.js'
 import type { Timer } from '../support/clock.js'
 import { inBackground } from '../support/in-background.js'
 import { isWithin, LONG_AGO, type Moment, momentOf, sleepUntil } from '../support/moment.js'
 import {
+  CLOCK_MARGIN,
   type EntriesAnswer,
   type Entry,
   type EntryBoard,
@@ -66,6 +75,8 @@ interface EntryPeriod {
   readonly incarnation: string
   /** The connection that holds the entry. `undefined`: none can, as behind a pooler. */
   readonly connection: object | undefined
+  /** When the response to its first exchange arrived. */
+  readonly beganAt: number
   /** When the latest query that proves the entry was sent. Without an entry, when the last exchange was sent. */
   proved: Moment
 }
@@ -133,6 +144,16 @@ export class InSync {
   boundFor(commit: Moment): number {
     const otherBounds = this.isProven(commit) ? [] : this.others.map(({ boundMs }) => boundMs)
     return Math.max(this.requiredWait.boundMs, ...otherBounds)
+  }
+
+  /** How long a commit is held even if every known replica has it, for the sake of readers without an entry. Milliseconds. */
+  minimumHoldFor(commit: Moment): number {
+    const period = this.#period
+    const boundMs = this.boundFor(commit)
+    if (period?.connection === undefined) return boundMs * (1 + CLOCK_MARGIN)
+
+    const youngMs = Math.min(boundMs, LEASE_MS) * (1 + CLOCK_MARGIN)
+    return commit.at - period.beganAt < youngMs ? youngMs : 0
   }
 
   /** Call it when the primary has answered a position query that was `sent` on this connection. */
@@ -282,7 +303,7 @@ export class InSync {
 
     // 3. Record the exchange, which proves that the entry stands.
     this.choice.noteEntries(entry, others, this.#period === undefined)
-    this.#period ??= { primary, incarnation, connection, proved: LONG_AGO }
+    this.#period ??= { primary, incarnation, connection, beganAt: now.at, proved: LONG_AGO }
     this.#prove(this.#period, sent)
     this.others = others
     this.failure = undefined

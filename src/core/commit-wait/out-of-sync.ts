@@ -2,6 +2,7 @@
 import type { Cluster } from '../cluster/cluster.js'
 import type { OperatorLog } from '../events/operator-log.js'
 import type { Node } from '../node/node.js'
+import { isTooOld } from '../routing/pick-replica.js'
 import type { Clock } from '../support/clock.js'
 import { describeError } from '../support/describe-error.js'
 import { HYSTERESIS_DEFAULTS, Hysteresis } from '../support/hysteresis.js'
@@ -12,7 +13,7 @@ export const OUT_OF_SYNC_REASONS = ['unusable', 'lagging', 'not-waited-for'] as 
 
 /** Why a replica serves reads with commit wait only as it would with `latest`. */
 export interface OutOfSync {
-  /** `not-waited-for`: the replica is healthy, but the writes of some process do not wait for it. */
+  /** `not-waited-for`: this process has seen no problem with the replica, but the writes of some process do not wait for it. */
   readonly reason: (typeof OUT_OF_SYNC_REASONS)[number]
   /** The reason in words, to follow "because". */
   readonly because: string
@@ -37,7 +38,8 @@ export function outOfSync(node: Node, inSync: InSync, cluster: Cluster): OutOfSy
   const reason = node.usable ? choice.health.problem(node)?.reason : 'unusable'
   if (reason === 'unusable')
     return { reason, because: node.usable ? 'it has only just become available again' : 'it is unavailable' }
-  if (reason === 'lagging') return { reason, because: `it lags by more than ${boundMs} ms` }
+  const lagging: OutOfSync = { reason: 'lagging', because: `it lags by more than ${boundMs} ms` }
+  if (reason === 'lagging') return lagging
 
   const { readsFrom } = choice.entry(others)
   if (readsFrom.length === 0) return undefined
@@ -46,7 +48,11 @@ export function outOfSync(node: Node, inSync: InSync, cluster: Cluster): OutOfSy
   if (!readsFrom.includes(key)) return { reason: 'not-waited-for', because: `at most ${MAX_SERVERS} replicas can be in sync` }
 
   const other = whoSkips(others, key, cluster.nodes.length)
-  return other && { reason: 'not-waited-for', because: `another process does not wait for it (${other.by})` }
+  if (other === undefined) return undefined
+
+  // Only a process that writes checks the lag against its commits, and its entry does not say why it skips a replica.
+  if (isTooOld(node, boundMs, cluster)) return lagging
+  return { reason: 'not-waited-for', because: `another process does not wait for it (${other.by})` }
 }
 
 type Log = Pick<OperatorLog, 'info' | 'warn' | 'every'>
@@ -54,7 +60,7 @@ type Log = Pick<OperatorLog, 'info' | 'warn' | 'every'>
 /** Returns the function to call after each exchange. It logs each state once. */
 export function syncLogger(inSync: InSync, cluster: Cluster, clock: Clock, log: Log): () => void {
   const logUnknownReplica = unknownReplicaLogger(inSync, clock, log)
-  const logOwnEntry = ownEntryLogger(inSync, cluster, log)
+  const logOwnEntry = ownEntryLogger(inSync, log)
   const logReplica = replicaLogger(inSync, cluster, clock, log)
 
   return () => {
@@ -65,13 +71,12 @@ export function syncLogger(inSync: InSync, cluster: Cluster, clock: Clock, log: 
   }
 }
 
-function ownEntryLogger(inSync: InSync, cluster: Cluster, log: Log): () => void {
+function ownEntryLogger(inSync: InSync, log: Log): () => void {
   let logged: 'shown' | 'hidden' | 'failing' = 'shown'
 
   return () => {
     if (inSync.isHidden && inSync.isExplained) return
-    const isRelevant = cluster.nodes.length > 1 || inSync.failure !== undefined
-    const problem = isRelevant ? entryProblem(inSync) : undefined
+    const problem = entryProblem(inSync)
 
     if (problem !== undefined) {
       const state = inSync.isHidden ? 'hidden' : 'failing'
@@ -101,7 +106,7 @@ function replicaLogger(inSync: InSync, cluster: Cluster, clock: Clock, log: Log)
 
   return node => {
     const out = outOfSync(node, inSync, cluster)
-    const isSkipped = out?.reason === 'not-waited-for'
+    const isSkipped = out !== undefined && node.usable && inSync.choice.health.problem(node) === undefined
     const now = clock.now()
     const since = isSkipped ? (lastNotSkippedAt.get(node) ?? now) : now
     lastNotSkippedAt.set(node, since)
@@ -110,7 +115,7 @@ function replicaLogger(inSync: InSync, cluster: Cluster, clock: Clock, log: Log)
     const hasJustReturned = out?.reason === 'unusable' && node.usable
     if (isSkippedBriefly || hasJustReturned || node === cluster.primary) return
 
-    const warning = replicaWarning(node, out, inSync, cluster)
+    const warning = replicaWarning(node, out, inSync)
     const incident = incidents.get(node)
     const hasProblem = warning !== undefined || inSync.choice.health.wasLastCommitLate(node)
     if (incident?.alarm.update(Number(hasProblem), now)) {
@@ -120,7 +125,7 @@ function replicaLogger(inSync: InSync, cluster: Cluster, clock: Clock, log: Log)
     if (warning === undefined) return
 
     // The warning names the process that skips the replica, but a different process is not worth another line.
-    const key = isSkipped ? out.reason : warning
+    const key = isSkipped ? 'not-waited-for' : warning
     if (incident?.warnings.has(key)) return
 
     if (!isSkipped) log.warn(warning)
@@ -155,24 +160,25 @@ function unknownReplicaLogger(inSync: InSync, clock: Clock, log: Log): () => voi
   }
 }
 
-function entryProblem({ failure, isHidden }: InSync): string | undefined {
+function entryProblem({ boundMs, failure, isHidden }: InSync): string | undefined {
   const problem = 'this process cannot publish its commit wait entry on the primary'
-  const cost = 'Its writes therefore wait for every replica, even one that is down'
+  const cost = `Each of its writes therefore waits for the whole ${boundMs} ms`
 
   if (isHidden) {
     return `${problem}, for example because of a pooler. ${cost}. Connect to the servers directly. With the library on PostgreSQL, you can instead give each server a directUrl`
   }
   if (failure?.isLasting !== true) return undefined
-  return `${problem} (${describeError(failure.cause)}). ${cost}, and its reads behave as with the guarantee latest`
+  return `${problem} (${describeError(failure.cause)}). ${cost}, and its reads behave as with the guarantee latest. Check that the primary accepts one more connection from this process`
 }
 
 const ADVICE: Readonly<Record<OutOfSync['reason'], string>> = {
   unusable: 'Writes stop waiting for it unless other processes read from it. It rejoins automatically when it recovers',
   lagging: 'Writes stop waiting for it. Check it for paused replay, a long-running query, or a broken connection to its primary',
-  'not-waited-for': 'It serves few reads until every process lists it and waits for it',
+  'not-waited-for':
+    'It serves few reads until every process waits for it. Check its replication lag first, and then that every process lists it and can reach it',
 }
 
-function replicaWarning(node: Node, out: OutOfSync | undefined, inSync: InSync, cluster: Cluster): string | undefined {
+function replicaWarning(node: Node, out: OutOfSync | undefined, inSync: InSync): string | undefined {
   const { boundMs, choice, others } = inSync
   const fullWait = `commit wait holds each write for the whole ${boundMs} ms`
 
@@ -181,19 +187,14 @@ function replicaWarning(node: Node, out: OutOfSync | undefined, inSync: InSync, 
     return awaitsBalanced ? `${fullWait}, because ${node.id} leads to several servers. List each server separately` : undefined
   }
 
-  const why = out.reason === 'not-waited-for' ? undefined : whyStillAwaited(node, inSync, cluster)
+  const why = out.reason === 'not-waited-for' ? undefined : whyStillAwaited(node, inSync)
   const consequence = why === undefined ? ADVICE[out.reason] : `However, ${fullWait}, because ${why}`
   return `${node.id} is out of sync, because ${out.because}. ${consequence}`
 }
 
 /** Why writes cannot skip a replica that is out of sync, and the remedy. `undefined`: they can. */
-function whyStillAwaited(node: Node, inSync: InSync, cluster: Cluster): string | undefined {
-  if (entryProblem(inSync) !== undefined) {
-    const why = 'this process cannot publish its commit wait entry'
-    // Without a working primary, this node may have been promoted since its last answer, and be the only live server.
-    const mayBePrimary = node.role === 'primary' || !cluster.writable
-    return mayBePrimary ? why : `${why}. Fix the replica, or stop it and remove it`
-  }
+function whyStillAwaited(node: Node, inSync: InSync): string | undefined {
+  if (entryProblem(inSync) !== undefined) return 'this process cannot publish its commit wait entry'
   if (inSync.others.some(({ oldServers }) => oldServers !== undefined))
     return 'another process runs Tidemark 0.2.0. Upgrade that process'
 

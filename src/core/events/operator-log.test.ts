@@ -7,12 +7,15 @@ afterEach(() => vi.restoreAllMocks())
 
 const emitted = () => vi.spyOn(process, 'emitWarning').mockImplementation(() => {})
 
-test('without a logger, problems become warnings of Node, and good news is dropped', () => {
+test('without a logger, problems and their ends become warnings of Node, with different names', () => {
   const emitWarning = emitted()
   const log = new OperatorLog('shop', undefined)
   log.info('well again')
   log.warn('trouble')
-  expect(emitWarning.mock.calls).toEqual([['shop: trouble', 'TidemarkWarning']])
+  expect(emitWarning.mock.calls).toEqual([
+    ['shop: well again', 'TidemarkRecovery'],
+    ['shop: trouble', 'TidemarkWarning'],
+  ])
 })
 
 test('console takes the lines as they are', () => {

@@ -30,7 +30,7 @@ export class OperatorLog {
   /** For each kind, when each of its subjects may be logged again. The subject that was logged first comes first. */
   readonly #dueAt = new Map<string, Map<string, number>>()
 
-  /** `name`: the database's name, which begins each line. Without a `logger`, warnings go to `process.emitWarning`. */
+  /** `name`: the database's name, which begins each line. Without a `logger`, all lines go to `process.emitWarning`. */
   constructor(name: string | undefined, logger: Logger | undefined, clock: Pick<Clock, 'now'> = systemClock, lead = '') {
     this.#name = name
     this.#prefix = name === undefined ? '' : `${name}: `
@@ -44,9 +44,11 @@ export class OperatorLog {
     return new OperatorLog(this.#name, this.#logger, this.#clock, lead)
   }
 
-  /** Logs that a problem is over. Never throws. Without a logger nothing is written. */
+  /** Logs that a problem is over. Never throws. Without a logger it goes where the warning went, which would otherwise stand for good. */
   info(message: string): void {
-    this.#write('info', this.#prefix + message, () => {})
+    const line = this.#prefix + message
+    if (this.#logger === undefined) process.emitWarning(line, 'TidemarkRecovery')
+    else this.#write('info', line, () => {})
   }
 
   /** Logs a problem, and publishes a `tidemark:warning` event. Never throws. */

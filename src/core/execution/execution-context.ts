@@ -13,7 +13,7 @@ import type { SessionCaches } from '../routing/session-cache.js'
 import { COMMITTED, type WritePolicy } from '../routing/write-policy.js'
 import type { ReadFacts, ReadNeeds } from '../session/request-needs.js'
 import type { Session } from '../session/session.js'
-import type { TokenlessGuarantee } from '../token/history.js'
+import type { Guarantee, TokenlessGuarantee } from '../token/history.js'
 import type { Engine, EngineNode, FullServerRules, Lease, NodeSpec } from './engine.js'
 import type { LostWrites } from './errors.js'
 import type { LostWriteDetector } from './lost-write-detector.js'
@@ -54,6 +54,8 @@ export interface ExecutionContext<L extends Lease, N extends EngineNode<L>> exte
   readonly caches: SessionCaches
   readonly ladder: Ladder
   readonly writePolicy: WritePolicy | undefined
+  /** @internal See the option of this name. */
+  readonly guarantee?: Guarantee | undefined
   /** The bound of commit wait, in milliseconds. Default: writes do not wait. */
   readonly commitWaitMs?: number | undefined
   /** Set together with `commitWaitMs`. */

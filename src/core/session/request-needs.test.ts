@@ -24,11 +24,14 @@ const ALL = Object.entries(FACTS).reduce(
 
 const OVER = { isOver: true, chosen: [undefined, 'in-request'] }
 const POST = { mayWrite: true, chosen: undefined }
+const COMMIT_WAIT = { guarantee: 'commit-wait' }
 const OWN = "the session's"
 
 /** "What a request sees" in docs/reference/sessions.md, with its exceptions. The first row that fits counts. */
 const TABLE = [
   // facts, guarantee, reason, primary, falls back, may leave the region
+  [{ ...COMMIT_WAIT, ...OVER }, 'latest', 'outlives-request', 'last-rung', false, false],
+  [{ ...COMMIT_WAIT, ...POST }, 'latest', 'may-write', 'last-rung', false, false],
   [{ guarantee: ['latest', 'commit-wait'] }, OWN, undefined, 'by-ladder', false, false],
   [OVER, 'latest', 'outlives-request', 'last-rung', false, true],
   [{ ...POST, read: 'plain' }, 'latest', 'may-write', 'only', false, true],
@@ -46,11 +49,14 @@ const rowOf = facts => TABLE.find(([when]) => Object.entries(when).every(([name,
 
 function expected(facts) {
   const [, guarantee, reason, primary, fallsBack, mayLeaveRegion] = rowOf(facts)
+  const isPrecautionOfCommitWait = facts.guarantee === 'commit-wait' && reason !== undefined
+  if (isPrecautionOfCommitWait && facts.read !== 'latest')
+    return { guarantee, reason, primary, fallsBack, mayLeaveRegion, replacesCommitWait: true }
   // The read asks for `latest` in so many words, so it gets no help beyond the ladder.
   if (facts.read === 'latest')
     return {
       guarantee: 'latest',
-      reason,
+      reason: isPrecautionOfCommitWait ? undefined : reason,
       primary: primary === 'only' ? primary : 'by-ladder',
       fallsBack: false,
       mayLeaveRegion: false,
@@ -85,5 +91,5 @@ test("the manual's table has the same reasons in the same order", () => {
   const section = manual.split('\n## ').find(each => each.startsWith('What a request sees'))
   const reasons = [...section.matchAll(/\| `([a-z-]+)` \|$/gm)].map(([, reason]) => reason)
   expect(new Set(reasons).size).toBe(5)
-  expect([...new Set(reasons)]).toEqual([...new Set(TABLE.slice(1).map(([, , reason = 'behind']) => reason))])
+  expect([...new Set(reasons)]).toEqual([...new Set(TABLE.slice(3).map(([, , reason = 'behind']) => reason))])
 })

@@ -12,6 +12,9 @@
  *   primary has told its position. The response brings that position as a token.
  * - `late-writes`: a stream, a WebSocket or a burst of the same client may still write. Its reads are `latest`.
  *
+ * **Commit wait needs the first two as well.** A commit is visible on the primary, and has released its locks, before it is
+ * acknowledged. Code that checks and then writes would miss it on a replica, and save a second copy. Those reads are `latest`.
+ *
  * A read *opts in* with the guarantee `read-your-writes`: the application says that it is not written back. It then needs
  * exactly what it would in a GET, so it keeps the session's guarantee and the other three precautions.
  *
@@ -71,6 +74,8 @@ export interface ReadNeeds {
   readonly reason?: Precaution | undefined
   /** `only`: the read goes the way of a write. `last-rung`: the primary serves even if the ladder omits it. */
   readonly primary: 'only' | 'last-rung' | 'by-ladder'
+  /** @internal `latest` is a precaution in place of commit wait, so the ladder must neither degrade nor refuse the read. */
+  readonly replacesCommitWait?: boolean
   /** Any replica may serve while there is no primary. */
   readonly fallsBack?: boolean
   /** Another region may serve, if the session's write has not arrived here. */
@@ -80,6 +85,8 @@ export interface ReadNeeds {
 }
 
 const OPTED_OUT: ReadNeeds = { guarantee: 'eventual', primary: 'by-ladder', isOptOut: true }
+
+const REQUESTED_LATEST: ReadNeeds = { guarantee: 'latest', primary: 'by-ladder', fallsBack: false, mayLeaveRegion: false }
 
 const NO_FACTS: ReadFacts = Object.freeze({})
 
@@ -99,6 +106,9 @@ export function readNeeds(request: RequestFacts | undefined, session: SessionFac
   }
 
   const reason = session.writesBack ? 'may-write' : request && precautionFor(request, session)
+  const replacesCommitWait = session.guarantee === 'commit-wait' && reason !== undefined && !session.writesBack
+  if (replacesCommitWait) return read.guarantee === undefined ? latestInPlaceOfCommitWait(reason) : REQUESTED_LATEST
+
   const requested = read.guarantee ?? (session.hasLateWrites ? 'latest' : session.guarantee)
   const isByToken = !isTokenless(requested)
   // The application has not asked for a precaution, so its ladder must not fail the read. By `user`, it has asked.
@@ -114,11 +124,16 @@ export function readNeeds(request: RequestFacts | undefined, session: SessionFac
   }
 }
 
+function latestInPlaceOfCommitWait(reason: Precaution): ReadNeeds {
+  return { guarantee: 'latest', reason, primary: 'last-rung', replacesCommitWait: true, fallsBack: false, mayLeaveRegion: false }
+}
+
 function precautionFor(request: RequestFacts, session: SessionFacts): Precaution | undefined {
-  if (isTokenless(session.guarantee)) return undefined
+  if (session.guarantee === 'latest') return undefined
   // A guarantee for the request does not end this rule. Without it, a GraphQL route's subscriptions would miss own writes.
   if (request.isOver && session.chosen !== 'after-request') return 'outlives-request'
   if (request.mayWrite && session.chosen === undefined) return 'may-write'
+  if (session.guarantee === 'commit-wait') return undefined
   if (session.hasLateWrites) return 'late-writes'
   return (request.hasCredentials || session.hasUser) && !session.hasToken && !session.isStored ? 'no-token' : undefined
 }

@@ -250,7 +250,9 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   /** With commit wait, a client's reads never go backwards, whichever sessions they belong to. */
   withBookmark<O extends StatementOptions>(scope: Scope, options: O): O {
     const session = sessionOf(scope)
-    if ((session?.guarantee ?? scope) !== 'commit-wait' || this.isOnPrimary) return options
+    const hasCommitWait = (session?.guarantee ?? scope) === 'commit-wait'
+    const isJobWithCommitWait = scope === 'latest' && this.statements.executor.commitWait !== undefined
+    if (!(hasCommitWait || isJobWithCommitWait) || this.isOnPrimary) return options
 
     const bookmark = session?.bookmark ?? this.#bookmark ?? new Bookmark()
     if (this.#bookmark !== undefined) bookmark.include(this.#bookmark)

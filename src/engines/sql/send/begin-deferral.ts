@@ -7,8 +7,6 @@
  *
  * `db.withOptions()` can opt one function of such a request in. A route's own guarantee does not, because it covers code whose
  * transactions may rely on the primary.
- *
- * With commit wait, a read sees every user's acknowledged writes. The method then does not matter, as for a single read.
  */
 
 import { withoutSettingValues } from '../../../core/events/without-setting-values.js'
@@ -61,5 +59,5 @@ export class BeginDeferral {
 
 function beginsOnPrimary({ needs, quiet }: Session, read: ReadFacts | undefined): boolean {
   const mayWriteBack = needs.mayWrite && read?.guarantee !== 'read-your-writes'
-  return quiet || (mayWriteBack && needs.guarantee !== 'commit-wait')
+  return quiet || mayWriteBack
 }
