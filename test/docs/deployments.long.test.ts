@@ -1,12 +1,16 @@
 /** The manual's steps for deployments. Each database object stands for one process of a rolling deployment. */
+import { randomUUID } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import express from 'express'
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { postgresTokenStore, type Tidemark, type TidemarkConfig } from '../../src/engines/postgres/index.js'
+import { postgresTokenStore, type Tidemark, type TidemarkConfig, tidemark } from '../../src/engines/postgres/index.js'
 import { grantsFor } from '../../src/engines/postgres/server/grants.js'
+import { readYourWrites } from '../../src/http/express.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
-import { openWaiting } from '../support/database.js'
+import { configOf, openWaiting } from '../support/database.js'
 import { PROJECT } from './compiled-blocks.js'
+import { listen } from './two-pools/guide.js'
 
 const REPLICA = 'replica-1'
 
@@ -82,6 +86,61 @@ describe('adding a token store', () => {
     await old.close()
     const on = await deploy({ store })
     await expect.poll(() => look(on, 'cy')).toEqual({ n: 1, node: REPLICA })
+  })
+})
+
+describe('changing the mode', () => {
+  /** A process without `guarantee`, which has a secret only if `hasSecret`. */
+  async function deployDefault(hasSecret: boolean, config: Partial<TidemarkConfig> = {}): Promise<Tidemark> {
+    const { guarantee: _, secret, ...common } = configOf(cluster, { waitForCatalog: true, storeTimeoutMs: 20_000, ...config })
+    const db = await tidemark({ ...common, ...(hasSecret && { secret }) })
+    onTestFinished(() => db.close())
+    return db
+  }
+
+  /** Resolves to whether a browser that saves a note through one process finds it through the other. */
+  async function findsOwnNote(writer: Tidemark, reader: Tidemark): Promise<boolean> {
+    const author = randomUUID()
+    const app = (db: Tidemark, text: string) =>
+      express().use(readYourWrites(db), async (_, res) => void res.json((await db.pool.query(text, [author])).rowCount))
+    const saving = await listen(app(writer, 'INSERT INTO notes VALUES ($1, 1)'))
+    const reading = await listen(app(reader, 'SELECT FROM notes WHERE author = $1'))
+
+    await catchUpAndPause()
+    const { headers } = await fetch(saving, { method: 'POST' })
+    const cookies = headers.getSetCookie().map(line => line.split(';')[0])
+    return (await (await fetch(reading, { headers: { cookie: cookies.join('; ') } })).json()) === 1
+  }
+
+  test('sessions see the writes of the default only if it has the secret', async () => {
+    const [sessions, staged, plain] = [await deploy(), await deployDefault(true), await deployDefault(false)]
+
+    await expect.poll(() => findsOwnNote(plain, sessions)).toBe(false)
+    expect(await findsOwnNote(staged, sessions)).toBe(true)
+    expect(await findsOwnNote(sessions, staged)).toBe(true)
+  })
+
+  test('commit wait sees the writes of the default only if it has commitWaitMs', async () => {
+    const commitWaitMs = 1_000
+    const waiting = await deploy({ guarantee: 'commit-wait', commitWaitMs })
+    const [staged, plain] = [await deployDefault(false, { commitWaitMs }), await deployDefault(false)]
+
+    await expect.poll(() => findsOwnNote(plain, waiting)).toBe(false)
+    expect(await findsOwnNote(staged, waiting)).toBe(true)
+    expect(await findsOwnNote(waiting, staged)).toBe(true)
+  })
+
+  test('the default with a store records the writes that sessions rely on', async () => {
+    const store = postgresTokenStore({ table: 'staged' })
+    const [sessions, staged] = [await deploy({ store }), await deployDefault(true, { store })]
+    await save(sessions, 'fay', 1)
+    await catchUpAndPause()
+    await save(sessions, 'somebody else', 1)
+    await expect.poll(() => look(sessions, 'fay')).toEqual({ n: 1, node: REPLICA })
+
+    await save(staged, 'fay', 2)
+
+    expect(await look(sessions, 'fay')).toEqual({ n: 2, node: 'primary' })
   })
 })
 

@@ -1,5 +1,5 @@
 /**
- * Runs the remedies of docs/production.md against a paused replica, in each mode that the page offers them for.
+ * Runs the remedies that the modes' guides list, as docs/sessions.md does, against a paused replica.
  *
  * A *story* pauses the replica, raises a document's version, and returns the version that somebody then reads. A fresh read is
  * guaranteed, so it is asserted at once. A stale read is only possible, since the primary may always serve, so it is awaited.
@@ -18,7 +18,7 @@ import pg from 'pg'
 import { createClient } from 'redis'
 import { CookieJar } from 'tough-cookie'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { postgresTokenStore, type Tidemark, type TidemarkConfig } from '../../src/engines/postgres/index.js'
+import { postgresTokenStore, type Tidemark, type TidemarkConfig, tidemark } from '../../src/engines/postgres/index.js'
 import { readYourWrites } from '../../src/http/express.js'
 import { withConsistency } from '../../src/http/fetch.js'
 import { openProxy } from '../../src/proxy/open-proxy.js'
@@ -41,7 +41,7 @@ const LATEST = { guarantee: 'latest' } as const
 /** The greatest `commitWaitMs`, so that a commit still waits while a story reads. */
 const LONG_WAIT_MS = 10_000
 
-type Mode = 'sessions' | 'commit wait' | 'latest' | 'the proxy'
+type Mode = 'sessions' | 'commit wait' | 'the default' | 'the proxy'
 type Story = (site: Site, hasRemedy: boolean) => Promise<number>
 
 /** One process of an application. */
@@ -75,6 +75,12 @@ async function librarySite(config: Partial<TidemarkConfig> = {}): Promise<Site> 
   return { db, pool: db.pool, close: () => db.close() }
 }
 
+async function defaultSite(): Promise<Site> {
+  const nodes = cluster.nodes.map(name => ({ name, url: cluster.url(name) }))
+  const db = await tidemark({ nodes, pollTimeoutMs: PATIENCE_MS, waitForCatalog: true, logger: { warn() {} } })
+  return { db, pool: db.pool, close: () => db.close() }
+}
+
 async function proxySite(commitWaitMs: number | undefined): Promise<Site> {
   const options = { nodes: cluster.urls, port: 0, pollTimeoutMs: PATIENCE_MS, waitForCatalog: true }
   const proxy = await openProxy({ ...options, guarantee: 'commit-wait', commitWaitMs, logger: { warn() {} } })
@@ -85,7 +91,7 @@ async function proxySite(commitWaitMs: number | undefined): Promise<Site> {
 
 function openSite(mode: Mode, commitWaitMs?: number, config: Partial<TidemarkConfig> = {}): Promise<Site> {
   if (mode === 'the proxy') return proxySite(commitWaitMs)
-  if (mode === 'latest') return librarySite({ ...config, ...LATEST })
+  if (mode === 'the default') return defaultSite()
   return librarySite(mode === 'sessions' ? config : { ...config, guarantee: 'commit-wait', commitWaitMs })
 }
 
@@ -347,7 +353,7 @@ describe('with sessions', () => {
   })
 })
 
-describe.each(['commit wait', 'latest', 'the proxy'] as const)('with %s, no remedy is needed for', mode => {
+describe.each(['commit wait', 'the default', 'the proxy'] as const)('with %s, no remedy is needed for', mode => {
   const site = useSite(mode)
 
   test.each(Object.entries({ ...STORIES, 'several devices': onAnotherDevice } as typeof STORIES))('%s', async (_, story) => {
@@ -422,8 +428,8 @@ async function cachedAfterWrite(site: Site, remedy?: 'latest' | 'hint' | 'backgr
   return asVisitor(site, fill)
 }
 
-test('with latest, neither a shared cache nor a job needs a remedy', async () => {
-  const site = closedAfterTest(await openSite('latest'))
+test('with the default, neither a shared cache nor a job needs a remedy', async () => {
+  const site = closedAfterTest(await openSite('the default'))
   const job = (each: Site) => beginWrite(each).then(() => versionOn(each.pool))
 
   expect(await isStale(each => cachedAfterWrite(each), site, false)).toBe(false)

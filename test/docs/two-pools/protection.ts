@@ -43,8 +43,8 @@ export function testProtection(servers: Servers): void {
     return client.query(text).finally(() => client.query('COMMIT').finally(client.release))
   }
 
-  async function openLocked() {
-    const db = await runGuide<Tidemark>(servers, 'maxInFlight', { result: 'db' })
+  async function openLocked(changes = {}) {
+    const db = await runGuide<Tidemark>(servers, 'maxInFlight', { changes, result: 'db' })
     await Promise.all([singleRead(db), query(db.primary.pool, insert())])
 
     const reads: Promise<unknown>[] = []
@@ -72,6 +72,15 @@ export function testProtection(servers: Servers): void {
     await inTransaction(db.primary.pool, 'BEGIN', insert())
 
     expect(await blocked()).toHaveLength(limit)
+  })
+
+  test('the limit also holds with latest', async () => {
+    const { db, flood } = await openLocked({ "'read-your-writes', secret": "'latest'" })
+    await flood(singleRead, MAX_IN_FLIGHT)
+
+    await query(db.primary.pool, insert())
+
+    expect(await blocked()).toHaveLength(MAX_IN_FLIGHT)
   })
 
   test('under both floods, a write waits for the running reads but not for the queued ones', async () => {

@@ -29,6 +29,22 @@ describeEachEngine(
         })
       })
 
+      test('with the default guarantee, everybody sees an order', async () => {
+        const changes = {
+          // The tests' own ladder would choose sessions.
+          "guarantee: 'read-your-writes',": 'ladder: undefined,',
+          'secret: process.env.TIDEMARK_SECRET,': '',
+          'app.use(readYourWrites(db))': '',
+        }
+        const url = await startProgram(servers, { ...program, changes })
+
+        await whilePaused(servers.cluster, async () => {
+          const item = await withCookies().order(url)
+
+          expect(await withCookies().items(url)).toContain(item)
+        })
+      })
+
       test('without a replica, the same program uses the primary', async () => {
         const url = await startProgram(servers, { ...program, env: { REPLICA_URL: undefined } })
 

@@ -1,4 +1,4 @@
-/** Runs the programs of docs/production.md on the real libraries, with a paused replica. */
+/** Runs the programs that the manual's recipes link to on the real libraries, with a paused replica. */
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { Browser } from '../browser.js'
