@@ -1,5 +1,6 @@
 /** Collects the dashboard's data once a second, for all open pages together. The amount of stored data is limited. */
 
+import type { LowOffloadNotice } from '../core/database/low-offload.js'
 import type { Observed, ObservedNode } from '../core/database/observed.js'
 import type { DryRunResult } from '../core/dry-run/dry-run-result.js'
 import { type Events, listen } from '../core/events/events.js'
@@ -38,6 +39,8 @@ export interface State extends BudgetState {
   readonly numbers: Readonly<Record<string, number | null>>
   /** Absent while replicas are on. Like `reasons`, it has no SQL. */
   readonly dryRun?: DryRunResult | undefined
+  /** Present while lag or one statement keeps most reads on the primary. It has no SQL either. */
+  readonly lowOffload?: LowOffloadNotice | undefined
   readonly rungs: readonly { readonly rung: string; readonly reads: number; readonly perSecond: number }[]
   /** Why reads ran on the primary. Counts only: the page has no authentication, so it gets no SQL. */
   readonly reasons: readonly { readonly reason: string; readonly meaning: string; readonly reads: number }[]
@@ -145,6 +148,7 @@ export class Live {
       nodes,
       numbers: this.#numbers(stats),
       dryRun: this.#db.dryRunResult?.(),
+      lowOffload: this.#db.lowOffload?.(),
       rungs,
       reasons: reasonsOf(stats),
       ...budgetState(this.#budget),

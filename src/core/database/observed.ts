@@ -2,6 +2,7 @@
 
 import type { DryRunResult } from '../dry-run/dry-run-result.js'
 import type { Stats } from '../events/stats.js'
+import type { LowOffloadNotice } from './low-offload.js'
 import type { NodeStatus } from './node-status.js'
 
 /** The state of a node for dashboards and metrics. The position is text, as the engine writes it. */
@@ -22,6 +23,8 @@ export interface Observed {
   stats(): Stats
   /** @internal What replicas could have served, without any SQL. `undefined` while they are on. */
   dryRunResult?(): DryRunResult | undefined
+  /** @internal Why most reads have been on the primary for minutes, without any SQL. `undefined` unless they have. */
+  lowOffload?(): LowOffloadNotice | undefined
   status(): readonly ObservedNode[]
   /** Makes an idle process query its servers again. Settles when `status()` is up to date. */
   wake?(): Promise<void>

@@ -12,6 +12,13 @@ export interface Advice {
 /** An engine's replacements for remedies that do not fit it. */
 export type Remedies = Readonly<Partial<Record<PrimaryReason, string>>>
 
+/** With `latest`, any lag beyond a few milliseconds costs offload, and another mode is usually the easier cure. */
+export const BEHIND_WITH_LATEST: Advice = Object.freeze({
+  finding: 'needed a commit that no replica had yet',
+  remedy: 'Reduce the replication lag, or choose a mode that tolerates it: see README.md#choose-a-mode.',
+  proxyRemedy: 'Reduce the replication lag, or use commit wait: see docs/proxy.md.',
+})
+
 /** Reasons such as `replica-failed` are absent, because they need a read that has gone to a replica. */
 export const ADVICE: Readonly<Partial<Record<PrimaryReason, Advice>>> = Object.freeze({
   behind: {

@@ -5,7 +5,7 @@ import type { PrimaryStatement } from '../events/primary-statements.js'
 import type { Stats } from '../events/stats.js'
 import type { Guarantee } from '../token/history.js'
 import { abbreviateRead } from './abbreviate-read.js'
-import { ADVICE, type Remedies } from './advice.js'
+import { ADVICE, BEHIND_WITH_LATEST, type Remedies } from './advice.js'
 
 /** With fewer reads, the application's startup would decide the result. */
 export const MIN_READS = 100
@@ -48,15 +48,22 @@ export function dryRunResult(facts: DryRunFacts): DryRunResult {
   return { headline, details: [...describeReasons(facts), ...describeLag(facts)] }
 }
 
+/** The reads that were counted after `before`, up to `now`. */
+export function readsSince(before: ReadCounts, now: ReadCounts): ReadCounts {
+  const added = Object.entries(now.onPrimary).map(([reason, count]) => [reason, count - (before.onPrimary[reason] ?? 0)])
+  return { total: now.total - before.total, onPrimary: Object.fromEntries(added) }
+}
+
 function modeOf({ guarantee }: DryRunFacts): string {
   if (guarantee === 'commit-wait') return 'commit wait'
   return guarantee === 'latest' ? 'the guarantee latest' : 'sessions'
 }
 
-function describeReasons({ reads, statements, isProxy, remedies }: DryRunFacts): string[] {
+/** The largest reasons for reads on the primary, each with its share and its remedy. */
+export function describeReasons({ reads, statements, guarantee, isProxy, remedies }: Omit<DryRunFacts, 'lag'>): string[] {
   const largestFirst = Object.entries(reads.onPrimary).sort(([, a], [, b]) => b - a)
   const described = largestFirst.flatMap(([reason, count]) => {
-    const advice = ADVICE[reason as PrimaryReason]
+    const advice = reason === 'behind' && guarantee === 'latest' ? BEHIND_WITH_LATEST : ADVICE[reason as PrimaryReason]
     if (advice === undefined || count < reads.total * MIN_REASON_SHARE) return []
 
     const ofReason = statements.filter(statement => statement.reason === reason)
@@ -99,6 +106,6 @@ function duration(ms: number): string {
 }
 
 /** Never rounds up to 100%, which would claim every read. */
-function percent(count: number, total: number): string {
+export function percent(count: number, total: number): string {
   return `${Math.min(Math.round((100 * count) / total), count < total ? 99 : 100)}%`
 }

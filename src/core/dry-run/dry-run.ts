@@ -16,7 +16,7 @@ import { isReadable } from '../routing/pick-replica.js'
 import type { Timer } from '../support/clock.js'
 import type { Guarantee } from '../token/history.js'
 import type { Remedies } from './advice.js'
-import { type DryRunResult, dryRunResult, MIN_READS, type ReadCounts } from './dry-run-result.js'
+import { type DryRunResult, dryRunResult, MIN_READS, type ReadCounts, readsSince } from './dry-run-result.js'
 import { LagSampler, type LagSamplerParts } from './lag-sampler.js'
 
 const CHECK_AFTER_MS = 60_000
@@ -95,10 +95,7 @@ export class DryRun {
   }
 
   #reads(): ReadCounts {
-    const before = this.#readsBefore
-    const { total, onPrimary } = this.#parts.reads()
-    const added = Object.entries(onPrimary).map(([reason, count]) => [reason, count - (before.onPrimary[reason] ?? 0)])
-    return { total: total - before.total, onPrimary: Object.fromEntries(added) }
+    return readsSince(this.#readsBefore, this.#parts.reads())
   }
 
   #sampleLag(): void {

@@ -12,15 +12,15 @@ import type { Cluster } from '../cluster/cluster.js'
 import type { Monitor } from '../cluster/monitor.js'
 import type { Node } from '../node/node.js'
 import { Position } from '../position/position.js'
-import { LATEST_WAIT_MS } from '../routing/fastest.js'
 import { isReadable } from '../routing/pick-replica.js'
+import { LATEST_WAIT_MS } from '../routing/wait-allowance.js'
 import type { Clock, Timer } from '../support/clock.js'
 import { inBackground } from '../support/in-background.js'
 
 /** The regular polls reveal a longer lag. */
 const MAX_DELAY_MS = 500
-/** The wait of `latest`, and the lags that the dry run's result distinguishes. */
-const DELAYS_MS = [LATEST_WAIT_MS, 100, 200, MAX_DELAY_MS]
+/** The waits of `latest`, and the lags that the dry run's result distinguishes. */
+const DELAYS_MS = [0, 2, 5, LATEST_WAIT_MS, 100, 200, MAX_DELAY_MS]
 
 export interface LagSamplerParts {
   readonly cluster: Cluster
@@ -30,6 +30,11 @@ export interface LagSamplerParts {
 }
 
 export class LagSampler {
+  /**
+   * How long a read with the guarantee `latest` would have waited for a replica at the last sample. Samples fall at moments that
+   * have nothing to do with commits, so over time they meet a replica that is behind as often as reads would.
+   */
+  latestWaitMs = 0
   readonly #parts: LagSamplerParts
   readonly #delaysMs: readonly number[]
   readonly #unsubscribe: () => void
@@ -87,10 +92,13 @@ export class LagSampler {
     const replicas = cluster.nodes.filter(node => isReadable(node, undefined))
     // The answers of a balanced address come from several servers, so they prove no lag.
     const lacksIt = (node: Node) => !node.balanced && cluster.appliedOn(node)?.includes(position) === false
-    if (replicas.length === 0 || !replicas.every(lacksIt)) return 0
 
     let lagMs = 0
+    let waitMs = 0
     for (const delayMs of this.#delaysMs) {
+      if (replicas.length === 0 || !replicas.every(lacksIt)) break
+      waitMs = delayMs
+      if (delayMs > LATEST_WAIT_MS) this.latestWaitMs = waitMs
       await this.#sleepUntil(startedAt + delayMs)
       // A resting monitor must poll all nodes or none.
       if (monitor.isResting) break
@@ -99,6 +107,8 @@ export class LagSampler {
       if (this.#state === 'closed' || !replicas.every(lacksIt)) break
       lagMs = delayMs + 1
     }
+
+    this.latestWaitMs = waitMs
     return lagMs
   }
 

@@ -8,6 +8,7 @@ import type { Node } from '../node/node.js'
 import type { Position } from '../position/position.js'
 import type { Regions } from '../regions/regions.js'
 import type { Ladder } from '../routing/ladder.js'
+import type { SampledLag } from '../routing/replicas-off.js'
 import type { Router } from '../routing/router.js'
 import type { SessionCaches } from '../routing/session-cache.js'
 import { COMMITTED, type WritePolicy } from '../routing/write-policy.js'
@@ -66,8 +67,8 @@ export interface ExecutionContext<L extends Lease, N extends EngineNode<L>> exte
   readonly onFullPool?: ((error: unknown) => void) | undefined
   /** `false`: no read may have another ladder than `ladder`, which has only the primary. Both may change. Default true. */
   readonly useReplicas?: boolean | undefined
-  /** @internal In a dry run: see `LagSampler.lagMs`. */
-  readonly sampledLagMs?: () => number
+  /** @internal In a dry run: the last samples of the replicas' lag. */
+  readonly sampledLag?: () => SampledLag | undefined
   /** @internal The ladder while replicas are on. */
   readonly configuredLadder?: Ladder
   readonly lostWrites: LostWrites

@@ -139,6 +139,9 @@ export class PositionQueries<L extends Lease, N extends EngineNode<L>> {
     if (lineage === undefined || position === undefined) return undefined
     if (primary !== cluster.primary || lineage !== cluster.lineage) return undefined
 
+    // A read waits for a replica as long as the primary would take. One slow poll must not raise that for a whole chain of reads.
+    primary.noteLatency(seen.receivedAt - seen.sentAt)
+
     const known = this.#known
     const isSameLog = known?.lineage === lineage && known.incarnation === incarnation
     if (isSameLog && ended !== undefined && ended === known.ended) return known

@@ -49,7 +49,7 @@ export class ReadOrder<L extends Lease, N extends EngineNode<L>> {
   predict(walk: Walk): void {
     const { context } = this.#parts
     const withReplicas = { ...walk.request, ladder: ladderFor(this.#read, context, true) }
-    const reason = reasonWithoutReplicas(withReplicas, context.router, context.commitWaitMs, context.sampledLagMs?.())
+    const reason = reasonWithoutReplicas(withReplicas, context.router, context.commitWaitMs, context.sampledLag?.())
     walk.primaryReason = this.#ofRequest?.predict(reason) ?? reason
   }
 

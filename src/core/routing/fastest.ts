@@ -10,7 +10,7 @@
  * spared, as long as waiting is quicker.
  *
  * **A wrong estimate at most doubles the time.** A read waits no longer than the next best way would have
- * taken, and then takes that way.
+ * taken, and then takes that way. With the guarantee `latest`, it may also use its allowance (`wait-allowance.ts`).
  */
 import type { Cluster } from '../cluster/cluster.js'
 import { NEAR_REPLICA } from '../cluster/target.js'
@@ -28,16 +28,10 @@ import {
   usablePrimary,
 } from './primary.js'
 import { REPLICA_OPTIONS, type ReplicaOptions } from './replica.js'
+import { LATEST_WAIT_MS } from './wait-allowance.js'
 
 /** How long a read waits for a replica when no other node can serve it. Milliseconds. */
 const ALONE_MS = 1_000
-
-/**
- * How long a read with the guarantee `latest` may wait for a replica, even if the primary would be quicker. After any
- * commit, by anybody, every such read finds the replicas behind for a moment. Without this wait the primary would get
- * all those reads, besides the position queries. Milliseconds.
- */
-export const LATEST_WAIT_MS = 10
 
 /** The options of `primary()` and of `replica()`. */
 export type FastestOptions = PrimaryOptions & ReplicaOptions
@@ -90,7 +84,7 @@ function isNear(node: Node, { region }: Cluster): boolean {
 function waitIfSooner(situation: Situation, other: Node | undefined): Step {
   const { cluster, excluded, fence, now } = situation
   if (fence.kind !== 'at') return undefined
-  const leastMs = fence.isLatest ? LATEST_WAIT_MS : 0
+  const leastMs = fence.isLatest ? (situation.allowedWaitMs ?? LATEST_WAIT_MS) : 0
   const otherMs = other === undefined ? ALONE_MS : Math.max(leastMs, expectedAnswerMs(other, situation))
   const isSooner = (node: Node) => {
     if (!isReadable(node, excluded) || node.balanced || (other !== undefined && !isNear(node, cluster))) return false

@@ -89,6 +89,8 @@ export interface Situation {
   readonly isLastResort?: boolean | undefined
   /** This read has waited for a replica, but none caught up in time. */
   readonly hasWaited?: boolean | undefined
+  /** @internal With the guarantee `latest`: how long the read may wait for a replica, even if the primary would be quicker. */
+  readonly allowedWaitMs?: number | undefined
   /** A replica refused the statement because it writes. So only the primary can run it. */
   readonly needsPrimary?: boolean | undefined
   /** The share of this router's last thousand or so reads that `sticky()` has sent to the primary. From 0 to 1. */

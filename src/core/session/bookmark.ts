@@ -49,9 +49,11 @@ export class Bookmark {
   /** The rounds of `Spread` in which the caller has read first and last. */
   firstRound: number | undefined
   round: number | undefined
-  /** @internal With the next field, see {@link Requester}. */
+  /** @internal With the next two fields, see {@link Requester}. */
   departure: Requester['departure']
   staysUntil = Number.NEGATIVE_INFINITY
+  /** @internal */
+  waitAllowance: Requester['waitAllowance']
   /** What Tidemark's choices of servers have shown to the session's HTTP request: see `read/request-order.ts`. */
   ofRequest: Bookmark | undefined
   /** For the proxy, which sees no response: whether the session has lasted too long to be a request. */

@@ -33,12 +33,14 @@ import { OutcomeUnknownError } from '../execution/errors.js'
 import type { ExecutionContext } from '../execution/execution-context.js'
 import type { FailoverWait } from '../execution/failover-wait.js'
 import type { InFlight, Use } from '../execution/in-flight.js'
+import type { KeptRead } from '../latest/latest-fences.js'
 import type { Node } from '../node/node.js'
 import type { Position } from '../position/position.js'
 import { noteLackingRead } from '../read/read-on-primary.js'
 import { RequestRead, requestBookmarkOf, requestSourceOf } from '../read/request-order.js'
 import { NotServedError } from '../routing/not-served-error.js'
 import type { KeptValue } from '../routing/session-cache.js'
+import { LATEST_WAIT_MS } from '../routing/wait-allowance.js'
 import type { WritePolicy } from '../routing/write-policy.js'
 import { type Bookmark, type Seen, type Source, sourceOf } from '../session/bookmark.js'
 import type { LastWrite } from '../session/last-write.js'
@@ -66,14 +68,7 @@ interface TransactionContext<L extends Lease> extends Pick<Commits<L, EngineNode
   readonly callers: Callers
   readonly failover: FailoverWait
   waitForOtherRegions(session: Session, mayWrite: boolean, signal: AbortSignal | undefined): Promise<void> | undefined
-  reachesLatest(
-    node: Node,
-    lease: L,
-    budgetMs: number,
-    signal?: AbortSignal,
-    isRecentEnough?: boolean,
-    isPinned?: boolean,
-  ): Promise<boolean>
+  reachesLatest(read: KeptRead<L>): Promise<boolean>
 }
 
 /** A statement, and whether a transaction will be open after it, by its text. */
@@ -102,11 +97,7 @@ interface StepEffect {
   readonly boundsRead: boolean
 }
 
-/**
- * How long a `latest` read waits for the replica while the transaction can still move, and when it is pinned. Milliseconds.
- * A transaction that can move does not wait at all once it holds locks: the replay may be waiting for them.
- */
-const MOVABLE_WAIT_MS = 10
+/** How long a `latest` read waits for the replica when the transaction cannot move. Milliseconds. */
 const PINNED_WAIT_MS = 10_000
 
 /** A kept connection and its transactions. `Executor.begin` makes one. Send one statement at a time, and call `release`. */
@@ -207,9 +198,14 @@ export class Transaction<L extends Lease, K extends L = L> {
    * The replica had every commit when the transaction began. But the first snapshot is taken only by the first read, and
    * with READ COMMITTED each further read takes another one. On the primary they would show later commits.
    */
-  waitForLatest(statement: StatementFacts, canMove: boolean, signal?: AbortSignal): Promise<boolean> | undefined {
+  waitForLatest(
+    statement: StatementFacts,
+    canMove: boolean,
+    signal?: AbortSignal,
+    session?: Session,
+  ): Promise<boolean> | undefined {
     const mustSee = this.needsLatest && takesSnapshot(statement)
-    return mustSee && this.#link.statusOf(this.lease) === 'open' ? this.#catchUp(canMove, signal) : undefined
+    return mustSee && this.#link.statusOf(this.lease) === 'open' ? this.#catchUp(canMove, signal, session) : undefined
   }
 
   /** @internal Whether this server may lack something that the session's HTTP request has seen on another one meanwhile. */
@@ -285,19 +281,30 @@ export class Transaction<L extends Lease, K extends L = L> {
     this.route?.releaseSlot?.()
   }
 
-  async #catchUp(canMove: boolean, signal: AbortSignal | undefined): Promise<boolean> {
+  async #catchUp(canMove: boolean, signal: AbortSignal | undefined, session: Session | undefined): Promise<boolean> {
     if (this.#hasSnapshot) this.keepsSnapshot ??= await this.#link.keepsSnapshot?.(this.lease)
     if (this.#hasSnapshot && this.keepsSnapshot) return true
 
     const { callers, context } = this.#host
     const startedAt = context.clock.now()
-    const movableWaitMs = this.#holdsLocks ? 0 : MOVABLE_WAIT_MS
+    const allowance = this.route?.outcome.guarantee === 'latest' ? context.router.allowanceOf(session?.bookmark) : undefined
+    // A transaction that can move does not wait once it holds locks: the replay may be waiting for them.
+    const movableWaitMs = this.#holdsLocks ? 0 : (allowance?.leftMs(startedAt) ?? LATEST_WAIT_MS)
     const budgetMs = canMove ? movableWaitMs : PINNED_WAIT_MS
 
     // Meanwhile the caller may have read on another connection.
     const hasSeenMore = this.bookmark !== undefined && !callers.allows(callers.beginRead(this.bookmark, true), this.#source)
     const isRecentEnough = this.route?.outcome.guarantee === 'commit-wait' && !hasSeenMore
-    const hasLatest = await this.#host.reachesLatest(this.node, this.lease, budgetMs, signal, isRecentEnough, !canMove)
+    const { node, lease } = this
+    const hasLatest = await this.#host.reachesLatest({
+      node,
+      lease,
+      budgetMs,
+      allowance,
+      signal,
+      isRecentEnough,
+      isPinned: !canMove,
+    })
     if (hasLatest || canMove) return hasLatest
 
     const why = `${this.node.id} runs this read-only transaction, and is not known to have that commit`

@@ -211,13 +211,19 @@ function describeOffload({ reads, replicaShare }) {
   return `Replicas served ${share(replicaShare)} of ${whole.format(reads)} ${reads === 1 ? 'read' : 'reads'}.`
 }
 
-function showOffload({ numbers, dryRun }) {
-  $('#offload').dataset.state = dryRun ? 'dry-run' : 'on'
-  $('#offload small').textContent = dryRun
-    ? 'since they were switched off: the primary serves every read'
-    : 'since this process started'
-  $('#offload p').textContent = dryRun?.headline ?? describeOffload(numbers)
-  $('#offload ul').replaceChildren(...(dryRun?.details ?? []).map(detail => element('li', {}, detail)))
+const OFFLOAD_PERIODS = {
+  on: 'since this process started',
+  'dry-run': 'since they were switched off: the primary serves every read',
+  low: 'over the last minute, or the last 100 reads if those took longer',
+}
+
+function showOffload({ numbers, dryRun, lowOffload }) {
+  const state = dryRun ? 'dry-run' : lowOffload ? 'low' : 'on'
+  const finding = dryRun ?? lowOffload
+  $('#offload').dataset.state = state
+  $('#offload small').textContent = OFFLOAD_PERIODS[state]
+  $('#offload p').textContent = finding?.headline ?? describeOffload(numbers)
+  $('#offload ul').replaceChildren(...(finding?.details ?? []).map(detail => element('li', {}, detail)))
 }
 
 /** What each number counts. */

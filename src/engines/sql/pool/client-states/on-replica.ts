@@ -117,7 +117,9 @@ export class OnReplica<T extends SqlTypes> implements ClientState<T> {
 
     const mayMoveForRead = canMove && takesSnapshot(classified.statement)
     const lacksOwn = mayMoveForRead && transaction.reads.lacksWritesOf(sessionOf(scope), options)
-    const catchingUp = lacksOwn ? undefined : transaction.waitForLatest(classified.statement, canMove, options.signal)
+    const catchingUp = lacksOwn
+      ? undefined
+      : transaction.waitForLatest(classified.statement, canMove, options.signal, sessionOf(scope))
     options.logEntry?.timeWait(catchingUp)
     const isBehind = lacksOwn || (await catchingUp) === false
     if (isBehind) return this.reroute(statement, new Reroute('not-caught-up'), { hadFailed }).catch(abort)

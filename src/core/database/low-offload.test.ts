@@ -1,0 +1,65 @@
+import { expect, test } from 'vitest'
+import type { PrimaryReason } from '../events/primary-reason.js'
+import { PrimaryStatements } from '../events/primary-statements.js'
+import { LowOffload } from './low-offload.js'
+
+type Read = readonly [times: number, text: string, reason?: PrimaryReason]
+
+function watch() {
+  const lines: string[] = []
+  const statements = new PrimaryStatements()
+  const onPrimary: Record<string, number> = {}
+  let total = 0
+  let now = 0
+
+  const watcher = new LowOffload({
+    log: { warn: line => lines.push(line), info: line => lines.push(line) },
+    host: { isProxy: false, statements: () => statements.top() },
+    reads: () => ({ total, onPrimary: { ...onPrimary } }),
+  })
+  watcher.update(now)
+
+  function pass(minutes: number, ...readsPerMinute: Read[]) {
+    for (let minute = 0; minute < minutes; minute++) {
+      for (const [times, text, reason] of readsPerMinute) {
+        total += times
+        if (reason === undefined) continue
+        onPrimary[reason] = (onPrimary[reason] ?? 0) + times
+        for (let done = 0; done < times; done++) statements.add(text, reason)
+      }
+      now += 60_000
+      watcher.update(now)
+    }
+  }
+  return { lines, watcher, pass }
+}
+
+const ON_REPLICA: Read = [30, 'SELECT * FROM posts']
+
+test('names the statement that keeps most reads on the primary in the log, but not in the notice', () => {
+  const { lines, watcher, pass } = watch()
+  pass(100, [1_000, 'SELECT * FROM posts'])
+  pass(3, ON_REPLICA, [70, 'SELECT touch(id) FROM users', 'primary-only'])
+
+  expect(lines).toEqual([expect.stringMatching(/served 70% .* \(primary-only\), mostly SELECT … FROM users\. Declare read-only/)])
+  expect(watcher.notice?.details).toEqual([expect.stringMatching(/\(primary-only\)\. Declare read-only/)])
+})
+
+test.each<[string, Read[]]>([
+  ['a health check', [[500, 'SELECT 1', 'no-table']]],
+  ['the write pool', [[500, 'SELECT * FROM users', 'primary-pool']]],
+  ['many different transactions', ['a', 'b', 'c'].map(table => [100, `SELECT * FROM ${table}`, 'transaction'])],
+])('says nothing about %s', (_name, reads) => {
+  const { lines, pass } = watch()
+  pass(20, ON_REPLICA, ...reads)
+  expect(lines).toEqual([])
+})
+
+test('says nothing about two minutes of lag at a time', () => {
+  const { lines, pass } = watch()
+  for (let spike = 0; spike < 3; spike++) {
+    pass(2, [200, 'SELECT * FROM posts', 'behind'])
+    pass(1, [200, 'SELECT * FROM posts'])
+  }
+  expect(lines).toEqual([])
+})

@@ -1,0 +1,74 @@
+/** How long reads with the guarantee `latest` wait for replicas. All times are virtual. */
+import { describe, expect, test } from 'vitest'
+import { latestWorld } from './latest-world.js'
+
+type World = Awaited<ReturnType<typeof latestWorld>>
+
+function timeOf({ simulation, during }: World, reads: number, read: () => Promise<unknown>): Promise<number> {
+  return during(async () => {
+    const startedAt = simulation.now()
+    for (let done = 0; done < reads; done++) await read()
+    return simulation.now() - startedAt
+  })
+}
+
+const CALLERS = {
+  'a request': ({ db }: World) => {
+    const session = db.session()
+    return () => session.read(['k'])
+  },
+  'a job without a session':
+    ({ db }: World) =>
+    () =>
+      db.readLatest(['k']),
+}
+
+describe.each(Object.entries(CALLERS))('while the primary has room, the waits of %s do not add up', (_name, callerIn) => {
+  test.each([0, 2, 5, 8, 20])('at %i ms of lag', async lagMs => {
+    const plain = await latestWorld({ lagMs }, { useReplicas: false, name: 'plain' })
+    const plainMs = (await timeOf(plain, 100, callerIn(plain))) / 100
+    const world = await latestWorld({ lagMs })
+    await world.browse(20)
+
+    for (let round = 0; round < 5; round++) {
+      await world.pass(101)
+      expect(await timeOf(world, 4, callerIn(world))).toBeLessThan(4 * plainMs + 15)
+      await world.pass(101)
+      expect(await timeOf(world, 100, callerIn(world))).toBeLessThan(2 * 100 * plainMs + 50)
+    }
+  })
+})
+
+test('short pages still wait for a replica with little lag, even beside a job that has used its allowance', async () => {
+  const world = await latestWorld({ lagMs: 1 })
+  const { db, during } = world
+  await world.browse(10)
+
+  for (let round = 0; round < 10; round++) {
+    await timeOf(world, 200, () => db.readLatest(['k']))
+    const session = db.session()
+    await during(() => session.read(['k']))
+    expect(session.lastOutcome?.node).toBe('b')
+  }
+  expect(db.core.stats().waits.succeeded).toBeGreaterThan(10)
+})
+
+test.each([
+  { lagMs: 5, commitEveryMs: 5 },
+  { lagMs: 20, commitEveryMs: 53 },
+  { lagMs: 20, commitEveryMs: 530 },
+  { lagMs: 300, commitEveryMs: 53 },
+  { lagMs: 300, commitEveryMs: 1_130 },
+  { lagMs: 300, commitEveryMs: 5_300 },
+])('a dry run predicts the share of the replicas at $lagMs ms of lag and a commit per $commitEveryMs ms', async traffic => {
+  const countsOf = async (useReplicas: boolean) => {
+    const world = await latestWorld(traffic, { useReplicas, name: String(useReplicas) })
+    await world.browse(300, 197)
+    return world.db.core.stats().reads
+  }
+  const [real, dry] = [await countsOf(true), await countsOf(false)]
+
+  const realShare = 1 - (real.onPrimary.behind ?? 0) / real.total
+  const predicted = (dry.onPrimary['replicas-off'] ?? 0) / dry.total
+  expect(Math.abs(predicted - realShare)).toBeLessThan(0.15)
+})

@@ -1,0 +1,73 @@
+import { once } from 'node:events'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { afterAll, afterEach, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
+import { type TidemarkConfig, tidemark } from '../../../src/engines/postgres/index.js'
+import { readYourWrites } from '../../../src/http/node.js'
+import { fastest } from '../../../src/index.js'
+import { type Cluster, startCluster } from '../../../src/testing/index.js'
+import { SECRET } from '../../support/database.js'
+import { PATIENCE_MS } from '../../support/patience.js'
+
+let cluster: Cluster
+beforeAll(async () => {
+  cluster = await startCluster({ replicas: 1 })
+  await cluster.query('primary', 'CREATE TABLE orders (id int)')
+  await cluster.caughtUp()
+})
+afterAll(() => cluster?.close())
+afterEach(() => void vi.unstubAllEnvs())
+
+async function open(config: Partial<TidemarkConfig>) {
+  const log: string[] = []
+  const logger = { warn: (line: string) => void log.push(line) }
+  const db = await tidemark({ nodes: [...cluster.urls], waitForCatalog: true, pollTimeoutMs: PATIENCE_MS, logger, ...config })
+  onTestFinished(() => db.close())
+  return { db, log }
+}
+
+test('the default is latest, and needs no secret in production', async () => {
+  vi.stubEnv('NODE_ENV', 'production')
+  const { db, log } = await open({})
+
+  expect([db.session().guarantee, log]).toEqual(['latest', []])
+})
+
+test.each<[string, Partial<TidemarkConfig>, string]>([
+  ['a preset', { preset: 'fastest' }, 'read-your-writes'],
+  ['a ladder', { ladder: [fastest()] }, 'read-your-writes'],
+  ['sessions', { guarantee: 'read-your-writes' }, 'read-your-writes'],
+  ['latest', { guarantee: 'latest' }, 'latest'],
+])('a program that names %s has chosen, so its secret is not logged', async (_name, config, guarantee) => {
+  const { db, log } = await open({ ...config, secret: SECRET })
+
+  expect([db.session().guarantee, log]).toEqual([guarantee, []])
+})
+
+/** Whether a POST gets a token that processes with sessions need, although it has written nothing before its headers. */
+async function getsToken(config: Partial<TidemarkConfig>, path: '/stream' | '/redirect'): Promise<boolean> {
+  const { db } = await open(config)
+  const server = createServer(
+    readYourWrites(db)(async (req, res) => {
+      await db.pool.query('SELECT * FROM orders')
+      if (req.url === '/redirect') res.writeHead(303, { location: '/', 'content-length': 0 })
+      else res.write('begun')
+      res.end()
+    }),
+  )
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  onTestFinished(() => void server.close().closeAllConnections())
+
+  const { port } = server.address() as AddressInfo
+  const response = await fetch(`http://127.0.0.1:${port}${path}`, { method: 'POST', redirect: 'manual' })
+  await response.arrayBuffer()
+  return response.headers.getSetCookie().length > 0
+}
+
+test.each(['/stream', '/redirect'] as const)('with a secret, %s carries a token as with sessions', async path => {
+  expect(await getsToken({ secret: SECRET, guarantee: 'read-your-writes' }, path)).toBe(true)
+  expect(await getsToken({ secret: SECRET }, path)).toBe(true)
+
+  expect(await getsToken({ secret: SECRET, guarantee: 'latest' }, path)).toBe(false)
+  expect(await getsToken({}, path)).toBe(false)
+})
