@@ -36,7 +36,7 @@ export interface ApplicationConfig {
   readonly nodes: readonly VerifiedNode[]
   readonly authority?: string | undefined
   readonly secret: string
-  readonly preset: PresetName
+  readonly preset?: PresetName
   readonly lostWrites: LostWrites
   readonly latestByTable?: boolean
   readonly failoverWaitMs?: number
@@ -61,7 +61,7 @@ export async function startApplication(config: ApplicationConfig): Promise<() =>
     nodes: config.nodes,
     ...(config.authority && { authority: config.authority }),
     secret: config.secret,
-    preset: config.preset,
+    ...(config.preset && { preset: config.preset }),
     lostWrites: config.lostWrites,
     failoverWaitMs: config.failoverWaitMs,
     commitWaitMs: COMMIT_WAIT_MS,

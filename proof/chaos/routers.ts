@@ -9,9 +9,9 @@ import type { ApplicationConfig } from './application.js'
 import type { HttpClient } from './http-client.js'
 import { DEADLINE_MS } from './protocol.js'
 
-/** The routers use different presets, and report lost writes in different ways. */
+/** The first router has the default guarantee, and the others use sessions with different presets. They report lost writes in different ways. */
 const STRATEGIES = [
-  { preset: 'fastest', lostWrites: 'reissue', failoverWaitMs: 10_000 },
+  { lostWrites: 'reissue', failoverWaitMs: 10_000 },
   { preset: 'leader-reads', lostWrites: 'reissue' },
   { preset: 'token-fence', lostWrites: 'error', latestByTable: true, failoverWaitMs: 1_000 },
 ] as const satisfies readonly Pick<ApplicationConfig, 'preset' | 'lostWrites' | 'latestByTable' | 'failoverWaitMs'>[]

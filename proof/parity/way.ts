@@ -45,7 +45,8 @@ export interface ParityEngine {
 
 export const MODES = {
   sessions: { guarantee: 'read-your-writes', secret: 'a secret that only the tests know' },
-  latest: { guarantee: 'latest' },
+  /** The default options. */
+  latest: {},
   'commit wait': { guarantee: 'commit-wait' },
 } as const
 
