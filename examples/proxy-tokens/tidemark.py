@@ -1,15 +1,18 @@
 # Django middleware that carries tokens to Tidemark's proxy. See docs/proxy.md.
 import base64
 import logging
+import os
 import re
 import secrets
+import socket
 import threading
 import time
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from http.cookies import Morsel
 from urllib.parse import parse_qsl
 
-from django.db import Error, InterfaceError, OperationalError, ProgrammingError, connection, connections
+from django.db import Error, InterfaceError, NotSupportedError, OperationalError, ProgrammingError, connection, connections
+from django.db.backends.postgresql.base import DatabaseWrapper
 from django.utils.cache import patch_cache_control
 
 TOKEN = re.compile(r"[\w-]{8,256}", re.ASCII)
@@ -39,7 +42,12 @@ FALLBACK = "unknown-fallback"  # Makes the middleware of 0.5.0 ask the primary.
 OVERFLOW = "unknown-overflow"  # Stands for the tokens that a burst left out.
 NO_TOKEN = re.compile(r"unknown-|AQ[E-H].{5}A{8}")  # These two, and the fallback of the Node middleware.
 LOST = "unknown-connection"  # Stands for the writes of a connection whose token could not be collected.
-IN_TRANSACTION = 2  # PQTRANS_INTRANS of libpq.
+IDLE, IN_TRANSACTION = 0, 2  # PQTRANS_IDLE and PQTRANS_INTRANS of libpq.
+WRITE = re.compile(r"(?i)\b(insert|update|delete|merge|truncate|call)\b")
+POOLER_CHECK_SECONDS = 5
+POOLER_CHECK_ROUNDS = 3
+MIXED_TOKENS = ("A pooler in front of Tidemark's proxy gives one client's tidemark.token to another. Set pool_mode = session, or "
+                "track_extra_parameters = IntervalStyle, tidemark.token (PgBouncer 1.22), and then restart the application")
 
 issued = {}
 issued_lock = threading.Lock()
@@ -174,9 +182,99 @@ class LowPriority(Morsel):
 
 def begin(held, expired_before, unsure, may_write):
     """Gives the request's tokens to the connection, and returns the token that stands for them."""
+    may_have_written = connection.connection.info.transaction_status != IDLE
     tokens = ["unsure" if unsure else "none", *held]
     set_tokens([*tokens, f"uncertain-before-{expired_before}"] if expired_before else tokens, latest=may_write)
-    return current_token() if unsure or expired_before or len(held) > 1 else tokens[-1]
+    if not (unsure or expired_before or len(held) > 1):
+        return tokens[-1]
+
+    # The proxy shows no token in a transaction that has written. The request's last token then counts as new.
+    return "none" if may_have_written else current_token()
+
+class PoolerCheck:
+    """
+    Finds out, once per process, whether a pooler mixes up the tokens of its clients.
+
+    Process ids would only show that there is a pooler, which is safe in session mode. So a second client sets another token,
+    and the first must still have its own. In transaction mode, the second gets the connection that the first has just left, or
+    the first moves on to another. Both tokens have "latest", so they harm no client that inherits them.
+    """
+
+    def __init__(self):
+        self.has_passed = False
+        self.has_failed = False
+
+    def require_own_connection(self, db):
+        # A transaction keeps its connection in any mode, so it proves nothing.
+        if not (self.has_passed or self.has_failed) and db.connection.info.transaction_status == IDLE:
+            if self.mixes_tokens(db):
+                self.has_failed = True
+            else:
+                self.has_passed = True
+        if self.has_failed:
+            raise NotSupportedError(MIXED_TOKENS)
+
+    def mixes_tokens(self, db):
+        try:
+            other = db.Database.connect(**{**db.get_connection_params(), "connect_timeout": POOLER_CHECK_SECONDS})
+        except db.Database.OperationalError:  # No room for another connection.
+            return False
+
+        with closing(other), db.wrap_database_errors, self.autocommitting(db.connection) as cursor:
+            other.autocommit = True
+            for _ in range(POOLER_CHECK_ROUNDS):
+                cursor.execute("SET tidemark.token = 'latest,none'")
+                if not self.sets_token_in_time(db, other):  # The pool is full, and the idle first client keeps its connection.
+                    return False
+                if show_token(cursor) != "none" or show_token(cursor) != "none":
+                    return True
+        return False
+
+    @contextmanager
+    def autocommitting(self, driver):
+        earlier, driver.autocommit = driver.autocommit, True
+        try:
+            with driver.cursor() as cursor:
+                yield cursor
+        finally:
+            if not driver.closed:
+                driver.autocommit = earlier
+
+    def sets_token_in_time(self, db, other):
+        with socket.socket(fileno=os.dup(other.fileno())) as line:
+            timer = threading.Timer(POOLER_CHECK_SECONDS, line.shutdown, [socket.SHUT_RDWR])
+            timer.start()
+            try:
+                other.cursor().execute(f"SET tidemark.token = 'latest,{LOST}'")
+                return True
+            except db.Database.OperationalError:
+                return False
+            finally:
+                timer.cancel()
+
+class OtherConnections:
+    """
+    Notices the use of connections that have no request's tokens: those of another alias, or of another thread.
+
+    Nothing says for which request a thread works. But a write that a request has waited for began during that request.
+    """
+
+    def __init__(self):
+        self.last_use = None  # A new object after each use.
+        create_cursor = DatabaseWrapper.create_cursor
+
+        def create_noticed_cursor(db, *args, **kwargs):
+            if not hasattr(db, "tidemark_tokens") and has_default_database(db):
+                self.last_use = object()
+            return create_cursor(db, *args, **kwargs)
+
+        DatabaseWrapper.create_cursor = create_noticed_cursor
+
+def has_default_database(db):
+    return db.vendor == "postgresql" and db.settings_dict["NAME"] == connections.settings["default"]["NAME"]
+
+pooler_check = PoolerCheck()
+other_connections = OtherConnections()
 
 @contextmanager
 def overriding(target, **attributes):
@@ -201,6 +299,9 @@ class RequestTokens:
         self.before = None  # The token for what the client has sent. Both are None until the first query.
         self.token = None
         self.is_lost = False
+        self.other_use = other_connections.last_use
+        self.wrote_by_alias = False
+        self.lacks_latest = False  # Whether the connection has yet to learn of such a write.
 
     @contextmanager
     def following(self):
@@ -209,7 +310,7 @@ class RequestTokens:
         create_cursor, close = db.create_cursor, db.close
 
         def create_cursor_with_tokens(*args, **kwargs):
-            if self.driver is not db.connection:
+            if self.driver is not db.connection or (self.lacks_latest and self.driver.info.transaction_status == IDLE):
                 self.give()
             return create_cursor(*args, **kwargs)
 
@@ -219,11 +320,25 @@ class RequestTokens:
             close()
 
         with overriding(db, create_cursor=create_cursor_with_tokens, close=close_without_tokens, tidemark_tokens=self,
-                        **self.hooks_for_driver()):
+                        **self.hooks_for_driver()), self.watching_aliases():
             try:
                 yield
             finally:
                 self.leave()
+
+    @contextmanager
+    def watching_aliases(self):
+        def note_write(execute, sql, *args):
+            if WRITE.search(str(sql)):
+                self.lacks_latest |= not self.latest
+                self.wrote_by_alias = self.latest = True
+            return execute(sql, *args)
+
+        with ExitStack() as stack:
+            for db in connections.all():
+                if db is not self.db and has_default_database(db):
+                    stack.enter_context(db.execute_wrapper(note_write))
+            yield
 
     def hooks_for_driver(self):
         """Code that writes directly on `connection.connection` has called ensure_connection(), or is within atomic()."""
@@ -249,7 +364,9 @@ class RequestTokens:
 
     def give(self):
         self.leave()
+        pooler_check.require_own_connection(self.db)
         self.driver = self.db.connection
+        self.lacks_latest = False
         try:
             if self.token is None:
                 self.token = self.before = begin(*self.needs, self.latest)
@@ -286,9 +403,11 @@ class RequestTokens:
         except (InterfaceError, OperationalError):
             self.db.close()
 
-        if self.is_lost:
+        used_others = self.latest and other_connections.last_use is not self.other_use
+        if self.is_lost or self.wrote_by_alias or used_others:
             # Only the proxy can sign a token which says that the client may have written.
             try:
+                set_tokens(["none", current_token(), LOST])
                 self.token = current_token()
             except (InterfaceError, OperationalError) as error:
                 logging.getLogger("tidemark").warning("The response's token may lack the request's writes: %s", error)

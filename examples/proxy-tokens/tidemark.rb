@@ -1,4 +1,6 @@
 # Rails middleware that carries tokens to Tidemark's proxy. See docs/proxy.md.
+require 'io/wait'
+
 class TidemarkTokens
   TOKEN = /\A[\w-]{8,256}\z/
   CREDENTIAL = /auth(?!or(?!i[sz]))|token(?!s)|key(?!s|word)|secret|passw|credential|signature|session|bearer|jwt
@@ -122,9 +124,77 @@ class TidemarkTokens
     end
   end
 
+  class MixedTokensError < StandardError
+    def message
+      "A pooler in front of Tidemark's proxy gives one client's tidemark.token to another. Set pool_mode = session, or " \
+        'track_extra_parameters = IntervalStyle, tidemark.token (PgBouncer 1.22), and then restart the application'
+    end
+  end
+
+  # Finds out, once per process, whether a pooler mixes up the tokens of its clients.
+  #
+  # Process ids would only show that there is a pooler, which is safe in session mode. So a second client sets another token,
+  # and the first must still have its own. In transaction mode, the second gets the connection that the first has just left, or
+  # the first moves on to another. Both tokens have "latest", so they harm no client that inherits them.
+  module PoolerCheck
+    POOLER_CHECK_SECONDS = 5
+    ROUNDS = 3
+    OWN_TOKEN = "SET tidemark.token = 'latest,none'"
+
+    class << self
+      def require_own_connection(db)
+        check(db) unless @has_passed || @has_failed
+        raise MixedTokensError if @has_failed
+      end
+
+      private
+
+      def check(db)
+        db.execute(OWN_TOKEN) # Active Record connects lazily.
+        # A transaction keeps its connection in any mode, so it proves nothing.
+        return unless db.tidemark_driver.transaction_status == PG::PQTRANS_IDLE
+
+        mixes_tokens?(db) ? @has_failed = true : @has_passed = true
+      end
+
+      def mixes_tokens?(db)
+        other = PG::Connection.connect_start(db.tidemark_driver.conninfo_hash.compact)
+        return false unless connects_in_time?(other)
+
+        ROUNDS.times.any? do
+          db.execute(OWN_TOKEN)
+          other.send_query("SET tidemark.token = 'latest,#{RequestTokens::LOST}'")
+          # Without an answer, the pool is full, and the idle first client keeps its connection.
+          break false unless other.block(POOLER_CHECK_SECONDS)
+
+          other.get_last_result
+          2.times.any? { TidemarkTokens.current_token(db) != 'none' }
+        end
+      rescue PG::Error # No room for another connection.
+        false
+      ensure
+        other&.close
+      end
+
+      # PG.connect also sets the encoding, and would wait without a limit for a full pool to run that statement.
+      def connects_in_time?(other)
+        status = PG::PGRES_POLLING_WRITING
+        until [PG::PGRES_POLLING_OK, PG::PGRES_POLLING_FAILED].include?(status)
+          wait = status == PG::PGRES_POLLING_READING ? :wait_readable : :wait_writable
+          return false unless other.socket_io.public_send(wait, POOLER_CHECK_SECONDS)
+
+          status = other.connect_poll
+        end
+        status == PG::PGRES_POLLING_OK
+      end
+    end
+  end
+
   # Sets a request's tokens on each connection that it uses, and collects them before that connection leaves.
   class RequestTokens
     LOST = 'unknown-connection' # Stands for the writes of a connection whose token could not be collected.
+    WRITE = /\b(insert|update|delete|merge|truncate|copy|call)\b/i
+    HOUSEKEEPING = /\A(;|SELECT 1|(SET|SHOW|ROLLBACK|DISCARD)\b[^;]*)\z/ # What Active Record and this file send by themselves.
     RUNNING = Concurrent::Map.new # Not in thread locals, which ActionController::Live copies to its thread.
 
     # The thread or fiber to which Active Record leases a connection.
@@ -134,6 +204,25 @@ class TidemarkTokens
 
     def self.current = RUNNING[owner]
 
+    class << self
+      # A new object after each use of a connection that has no request's tokens: that of another pool, or of another thread.
+      # Nothing says for which request a thread works. But a write that a request has waited for began during that request.
+      attr_reader :last_other_use
+
+      # Call it before each statement.
+      def prepare(db, sql)
+        current&.give(db)
+        return if current&.follows?(db) || HOUSEKEEPING.match?(sql.b) || !default_database?(db)
+
+        @last_other_use = Object.new
+        current&.note_other_statement(sql)
+      end
+
+      def default_database?(db)
+        db.is_a?(Adapter) && db.pool.try(:db_config)&.database == ActiveRecord::Base.connection_db_config.database
+      end
+    end
+
     attr_reader :before # The token for what the client has sent, or nil until the first query.
     attr_writer :latest
 
@@ -142,6 +231,7 @@ class TidemarkTokens
       @needs = [unsure ? 'unsure' : 'none', *("uncertain-before-#{expired_before}" if expired_before.positive?), *held]
       @is_merged = unsure || expired_before.positive? || held.many?
       @latest = may_write
+      @other_use = self.class.last_other_use
     end
 
     # Runs the request. Returns the block's result, and the token for the response, which is nil without a query.
@@ -155,13 +245,26 @@ class TidemarkTokens
       @pool.release_connection if @is_kept && @pool.permanent_lease?
     end
 
-    # Call it before each statement.
+    def follows?(db) = @is_paused || db.equal?(@db)
+
+    def note_other_statement(sql)
+      return unless WRITE.match?(sql.b)
+
+      @lacks_latest ||= !@latest # The connection has yet to learn of the write.
+      @wrote_elsewhere = @latest = true
+    end
+
     def give(db)
-      return if @is_paused || db.equal?(@db) || !db.equal?(@pool.active_connection?)
+      leave(db) if @lacks_latest && db.equal?(@db) && @driver.transaction_status == PG::PQTRANS_IDLE
+      return if follows?(db) || !db.equal?(@pool.active_connection?)
 
       leave(@db)
-      pause { @token ? set(db, ['none', @token, *(LOST if @is_lost)]) : set_first(db) }
+      pause do
+        PoolerCheck.require_own_connection(db)
+        @token ? set(db, ['none', @token, *(LOST if @is_lost)]) : set_first(db)
+      end
       @db = db
+      @lacks_latest = false
       @driver = db.tidemark_driver
     end
 
@@ -227,7 +330,8 @@ class TidemarkTokens
         db.disconnect!
         raise error if was_open
       end
-      recover if @is_lost
+      used_others = @latest && !@other_use.equal?(self.class.last_other_use)
+      recover if @is_lost || @wrote_elsewhere || used_others
       @token
     end
 
@@ -235,6 +339,7 @@ class TidemarkTokens
     def recover
       @pool.with_connection do |db|
         db.verify!
+        set(db, ['none', TidemarkTokens.current_token(db), LOST])
         @token = TidemarkTokens.current_token(db)
       end
     rescue ActiveRecord::ActiveRecordError, PG::Error => e
@@ -244,7 +349,12 @@ class TidemarkTokens
 
   # Subscribes to the start of each statement.
   module Statements
-    def self.start(_name, _id, payload) = payload[:connection] && RequestTokens.current&.give(payload[:connection])
+    def self.start(_name, _id, payload)
+      db = payload[:connection]
+      return unless db
+
+      payload[:name] == 'SCHEMA' ? RequestTokens.current&.give(db) : RequestTokens.prepare(db, payload[:sql].to_s)
+    end
 
     def self.finish(*) = nil
   end
@@ -255,7 +365,7 @@ class TidemarkTokens
 
     def raw_connection
       RequestTokens.current&.give(self)
-      super
+      super.tap { |driver| driver.extend(Driver).tidemark_adapter = self }
     end
 
     def disconnect!
@@ -266,6 +376,19 @@ class TidemarkTokens
     def reconnect!(**) = RequestTokens.current ? RequestTokens.current.renew(self) { super } : super
 
     def reset! = RequestTokens.current ? RequestTokens.current.renew(self) { super } : super
+  end
+
+  # The application may keep the result of raw_connection, and use it in a later request.
+  module Driver
+    attr_writer :tidemark_adapter
+
+    %i[query exec exec_params exec_prepared async_query async_exec async_exec_params async_exec_prepared
+       sync_exec sync_exec_params sync_exec_prepared send_query send_query_params send_query_prepared].each do |name|
+      define_method(name) do |sql, *args, &block|
+        RequestTokens.prepare(@tidemark_adapter, sql.to_s) unless RequestTokens::HOUSEKEEPING.match?(sql.to_s.b)
+        super(sql, *args, &block)
+      end
+    end
   end
 
   module Pool

@@ -52,10 +52,12 @@ afterAll(async () => {
   await cluster.close()
 })
 
-/** Resolves to the application's address. */
-function startApp({ program, file, middleware }: (typeof FRAMEWORKS)[number], url: string): Promise<string> {
-  const MIDDLEWARE = readFileSync(join(PROJECT, 'examples', 'proxy-tokens', middleware), 'utf8')
-  const env = { PATH: process.env.PATH, RAILS_ENV: 'production', DATABASE_URL: `${url}?checkout_timeout=100`, MIDDLEWARE }
+/** Resolves to the application's address. `checkSeconds`: how long its check of the pooler waits for a second connection. */
+function startApp({ program, file, middleware }: (typeof FRAMEWORKS)[number], url: string, checkSeconds = 60): Promise<string> {
+  const source = readFileSync(join(PROJECT, 'examples', 'proxy-tokens', middleware), 'utf8')
+  const MIDDLEWARE = source.replace(/(?<=POOLER_CHECK_SECONDS = )\d+/, String(checkSeconds))
+  const DATABASE_URL = `${url}${url.includes('?') ? '&' : '?'}checkout_timeout=100`
+  const env = { PATH: process.env.PATH, RAILS_ENV: 'production', DATABASE_URL, MIDDLEWARE }
   const child = spawn(program, [file], { env, cwd: join(import.meta.dirname, 'token-apps') })
   children.push(child)
   let log = ''
@@ -415,6 +417,9 @@ for (const framework of FRAMEWORKS) {
       'copy,read',
       'raw',
       'raw_transaction',
+      'other_write',
+      'read,other_write,read',
+      'latest,thread,release',
       'read,release,write,read',
       'write,release,read',
       'write,release',
@@ -436,6 +441,63 @@ for (const framework of FRAMEWORKS) {
       browser.keep(response.headers)
       expect(await browser.read(other, id)).toBe('found on the primary')
       await expect.poll(() => new Browser().read(other, id)).toBe('missed on the replica')
+    })
+
+    /** Sends a request that writes the row `id`, and expects that only its client sees the row. */
+    async function expectOwnWrite(app: string, steps: string, init: RequestInit): Promise<void> {
+      await pauseReplica()
+      const [browser, id] = [new Browser(), ++lastId]
+      const response = await fetch(`${app}/steps/${id}?do=${steps}`, init)
+      expect(response.status).toBe(200)
+
+      browser.keep(response.headers)
+      expect(await browser.read(app, id)).toBe('found on the primary')
+      await expect.poll(() => new Browser().read(app, id)).toBe('missed on the replica')
+    }
+
+    test.for(['raw_transaction', 'raw_transaction_with_cursor', 'read,thread'])(
+      'the token has the write of a POST with an API key that does %s',
+      async (steps, { skip }) => {
+        const [app] = await appsOr(skip)
+        await expectOwnWrite(app, steps, { method: 'POST', headers: { authorization: 'Bearer a' } })
+      },
+    )
+
+    test('a GET that only reads through another connection gets no token', async ({ skip }) => {
+      const [app] = await appsOr(skip)
+      const page = await fetch(`${app}/steps/0?do=other_read`)
+      expect([page.status, ...tokensOf(page)]).toEqual([200])
+    })
+
+    async function appBehindPgBouncer(settings: Settings, checkSeconds?: number): Promise<string> {
+      const bouncer = await startPgBouncer(proxies[0]!.url, { settings })
+      onTestFinished(() => bouncer.close())
+      return startApp(framework, bouncer.url, checkSeconds)
+    }
+
+    test('behind PgBouncer in transaction mode, a request fails before it writes', async ({ skip }) => {
+      await appsOr(skip)
+      skip(pgBouncerMissing !== undefined, pgBouncerMissing)
+      const app = await appBehindPgBouncer({})
+      for (const steps of ['transaction', 'raw_transaction']) {
+        expect(await statusOf(`${app}/steps/${++lastId}?do=${steps}`, { method: 'POST' })).toBe(500)
+        expect(await cluster.query('primary', `select from notes where id = ${lastId}`)).toEqual([])
+      }
+      expect(await statusOf(`${app}/probe`)).toBe(200)
+    })
+
+    test('behind PgBouncer in session mode, tokens work', async ({ skip }) => {
+      await appsOr(skip)
+      skip(pgBouncerMissing !== undefined, pgBouncerMissing)
+      await expectOwnWrite(await appBehindPgBouncer({ pool_mode: 'session' }), 'transaction', { method: 'POST' })
+    })
+
+    test('also if its pool has no room for the check', async ({ skip }) => {
+      await appsOr(skip)
+      skip(pgBouncerMissing !== undefined, pgBouncerMissing)
+      const app = await appBehindPgBouncer({ pool_mode: 'session', default_pool_size: 1 }, 1)
+      const response = await fetch(`${app}/steps/${++lastId}?do=transaction`, { method: 'POST' })
+      expect([response.status, response.headers.has('tidemark-token')]).toEqual([200, true])
     })
 
     test.for(['release', 'reconnect'])(
@@ -475,6 +537,13 @@ for (const framework of FRAMEWORKS) {
     }
 
     if (framework.name === 'Rails') {
+      test('the token has a write on a raw_connection that an earlier request has kept', async ({ skip }) => {
+        await appsOr(skip)
+        const app = await startApp(framework, `${proxies[0]!.url}?pool=1`)
+        expect(await statusOf(`${app}/steps/0?do=keep`)).toBe(200)
+        await expectOwnWrite(app, 'kept', {})
+      })
+
       test('a streamed body holds a connection only if Rails itself would keep it', async ({ skip }) => {
         const [app] = await appsOr(skip)
         const page = await fetch(`${app}/holds`)

@@ -20,9 +20,10 @@ settings.configure(
     ALLOWED_HOSTS=["127.0.0.1"],
     ROOT_URLCONF=__name__,
     MIDDLEWARE=[f"{__name__}.tidemark_tokens"],
-    DATABASES={"default": {"ENGINE": "django.db.backends.postgresql", "CONN_MAX_AGE": None, **database}},
+    DATABASES={alias: {"ENGINE": "django.db.backends.postgresql", "CONN_MAX_AGE": None, **database} for alias in ("default", "second")},
 )
 application = get_wsgi_application()
+worker = ThreadPoolExecutor(1)
 
 
 class Note(models.Model):
@@ -86,9 +87,12 @@ def steps(request, id):
         with connection.cursor() as cursor, cursor.copy("COPY notes FROM STDIN") as rows:
             rows.write_row([id])
 
+    def on_driver():
+        connection.connection.execute("INSERT INTO notes VALUES (%s)", [id])
+
     def raw():
         connection.ensure_connection()
-        connection.connection.execute("INSERT INTO notes VALUES (%s)", [id])
+        on_driver()
 
     def empty_transaction():
         statements = []
@@ -102,7 +106,11 @@ def steps(request, id):
         "transaction": transaction.atomic(lambda: Note.objects.create(id=id)),
         "copy": copy,
         "raw": raw,
-        "raw_transaction": transaction.atomic(lambda: connection.connection.execute("INSERT INTO notes VALUES (%s)", [id])),
+        "raw_transaction": transaction.atomic(on_driver),
+        "raw_transaction_with_cursor": transaction.atomic(lambda: (on_driver(), Note.objects.count())),
+        "other_write": lambda: Note.objects.using("second").create(id=id),
+        "other_read": lambda: Note.objects.using("second").count(),
+        "thread": lambda: worker.submit(actions["write"]).result(),
         "empty_transaction": empty_transaction,
         "latest": lambda: read_latest(True),
         "release": lambda: connection.close(),

@@ -24,6 +24,13 @@ end
 
 class Note < ActiveRecord::Base; end
 
+class OtherNote < ActiveRecord::Base
+  self.table_name = 'notes'
+  establish_connection(ENV.fetch('DATABASE_URL'))
+end
+
+DRIVERS = {}.compare_by_identity
+
 class NotesController < ActionController::API
   def show
     Note.create!(id: params[:id]) if request.post? || params.key?(:write)
@@ -91,6 +98,18 @@ class StepsController < ActionController::API
   def do_raw = Note.connection.raw_connection.exec("INSERT INTO notes VALUES (#{params[:id].to_i})")
 
   def do_raw_transaction = Note.transaction { do_raw }
+
+  def do_raw_transaction_with_cursor = Note.transaction { do_raw && Note.count }
+
+  def do_keep = DRIVERS[Note.connection] ||= Note.connection.raw_connection
+
+  def do_kept = DRIVERS.fetch(Note.connection).exec_params('INSERT INTO notes VALUES ($1)', [params[:id]])
+
+  def do_other_write = OtherNote.create!(id: params[:id])
+
+  def do_other_read = OtherNote.count
+
+  def do_thread = Thread.new { Note.connection_pool.with_connection { do_write } }.join
 
   def do_latest = TidemarkTokens.read_latest(true)
 
