@@ -3,7 +3,7 @@ import fc from 'fast-check'
 import { Position } from '../../src/core/position/position.js'
 import { VirtualClock } from '../../src/core/support/virtual-clock.js'
 import { TokenCodec } from '../../src/core/token/codec.js'
-import { EMPTY_HISTORY, type History } from '../../src/core/token/history.js'
+import { allWrites, EMPTY_HISTORY, type History, joinHistories } from '../../src/core/token/history.js'
 import { BINDING_BYTES, SIGNATURE_BYTES } from '../../src/core/token/layout.js'
 import { hostileText } from './hostile-text.js'
 
@@ -24,6 +24,8 @@ const ISSUERS = {
 export const ACCEPTED_ISSUERS: ReadonlySet<string> = new Set(['current', 'former'])
 /** A session counts the tokens of these. A clock that is ahead does not make a token wrong. */
 export const COUNTED_ISSUERS: ReadonlySet<string> = new Set([...ACCEPTED_ISSUERS, 'future'])
+
+const READER = new TokenCodec({ secret: SECRETS, clock: new VirtualClock() })
 
 function issuer(secret: string, aheadMs: number): TokenCodec {
   const clock = new VirtualClock()
@@ -70,6 +72,22 @@ export const issued: fc.Arbitrary<Issued> = fc
     history: fc.oneof(history, fc.constant(EMPTY_HISTORY)),
   })
   .map(({ issuer, owner, history }) => ({ issuer, owner, text: ISSUERS[issuer].encode(history, { boundTo: owner }) }))
+
+/** Whether a session of `user` finds a valid signature, but another user's binding. */
+export function isForeign({ issuer, owner }: Issued, user: string | undefined): boolean {
+  return COUNTED_ISSUERS.has(issuer) && user !== undefined && owner !== undefined && owner !== user
+}
+
+/**
+ * The one effect that another user's genuine token may have on a session's positions: a write that the session's own `reads`
+ * already include counts among its writes (`src/core/session/other-user-floor.ts`). Returns `history` with those writes.
+ */
+export function withSeenWritesOf(genuine: readonly string[], reads: Position, history: History): History {
+  return genuine
+    .map(text => allWrites(READER.decode(text, { forAnybody: true, evenFromFuture: true })))
+    .filter(writes => reads.includes(writes))
+    .reduce((all, writes) => joinHistories(all, { ...EMPTY_HISTORY, writes }), history)
+}
 
 /** Turns genuine tokens into a forged one. Sometimes the result is genuine by chance. */
 export type Forge = (tokens: readonly Issued[]) => unknown

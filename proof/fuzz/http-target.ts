@@ -5,7 +5,7 @@ import { VirtualClock } from '../../src/core/support/virtual-clock.js'
 import { TokenCodec } from '../../src/core/token/codec.js'
 import { EMPTY_HISTORY, type History, includesHistory, joinHistories, sameHistory } from '../../src/core/token/history.js'
 import { type Exchange, type HttpDatabase, type HttpSession, tokenExchange } from '../../src/http/exchange.js'
-import { COUNTED_ISSUERS, forge, issued, SECRETS, user } from './forged-tokens.js'
+import { COUNTED_ISSUERS, forge, isForeign, issued, SECRETS, user, withSeenWritesOf } from './forged-tokens.js'
 import { hostileText } from './hostile-text.js'
 import { type Finding, Tally, type Target } from './target.js'
 
@@ -51,6 +51,8 @@ export interface HttpCase extends Headers {
   readonly genuine: readonly string[]
   /** The genuine tokens that this user may use. For a visitor without a login: all of them. */
   readonly good: readonly string[]
+  /** The genuine tokens of other users. */
+  readonly foreign: readonly string[]
 }
 
 /** Ten times the default limit of Node's servers. */
@@ -91,7 +93,8 @@ export const httpCases: fc.Arbitrary<HttpCase> = fc
     const texts = forges.map(make => String(make(issued)))
     const pairs = shape.flatMap(({ as, text, times }, i) => {
       const of = text ?? texts[i % texts.length]!
-      return Array<string>(times).fill(as(nameOf(of), of))
+      const pair = as(nameOf(of), of)
+      return Array<string>(Math.min(times, Math.ceil(MAX_HEADER_CHARACTERS / pair.length))).fill(pair)
     })
     const genuine = issued.filter(({ issuer }) => COUNTED_ISSUERS.has(issuer))
     const good = genuine.filter(({ owner }) => owner === undefined || user === undefined || owner === user)
@@ -99,6 +102,7 @@ export const httpCases: fc.Arbitrary<HttpCase> = fc
       user,
       genuine: genuine.map(({ text }) => text),
       good: good.map(({ text }) => text),
+      foreign: issued.filter(token => isForeign(token, user)).map(({ text }) => text),
       cookie: carriers === 'cookie' || carriers === 'both' ? pairs.join(separator).slice(0, MAX_HEADER_CHARACTERS) : null,
       token: carriers === 'header' || carriers === 'both' ? texts.join(listSeparator).slice(0, MAX_HEADER_CHARACTERS) : null,
     }
@@ -109,13 +113,15 @@ export function checkSessionHistory(
   history: History,
   user: string | undefined,
   headers: Headers,
-  good: readonly string[],
+  { good, foreign }: Pick<HttpCase, 'good' | 'foreign'>,
   db: FuzzDatabase,
 ): Finding | undefined {
   const sent = `${headers.cookie} ${headers.token}`
   const mayCount = good.filter(text => sent.includes(text))
   const bound = { boundTo: user, forAnybody: user === undefined, evenFromFuture: true }
-  const most = mayCount.reduce((all, text) => joinHistories(all, db.codec.decode(text, bound)), EMPTY_HISTORY)
+  const own = mayCount.reduce((all, text) => joinHistories(all, db.codec.decode(text, bound)), EMPTY_HISTORY)
+  const ofOthers = foreign.filter(text => sent.includes(text))
+  const most = withSeenWritesOf(ofOthers, history.reads, own)
   if (!includesHistory(most, history))
     return { kind: 'accepted', message: 'the session has positions that are in no valid token' }
   const without = db.session(undefined, { user })
@@ -140,10 +146,10 @@ export function httpTarget({ db = new FuzzDatabase() }: HttpTargetOptions = {}):
     cpuBoundMs: 100,
     deadlineMs: 5_000,
     cases: httpCases,
-    check({ user, good, cookie, token }) {
+    check({ user, good, foreign, cookie, token }) {
       const values: Record<string, string | null> = { Cookie: cookie, 'Tidemark-Token': token }
       const exchange = open({ get: name => values[name] ?? null }, { user })
-      const finding = checkSessionHistory(exchange.session.history, user, { cookie, token }, good, truth)
+      const finding = checkSessionHistory(exchange.session.history, user, { cookie, token }, { good, foreign }, truth)
       seen.count(exchange.session.history === EMPTY_HISTORY ? 'nothing believed' : 'something believed')
       return finding ?? answered(exchange, seen)
     },

@@ -50,7 +50,7 @@ export async function openNodeTarget({ db = new FuzzDatabase() }: HttpTargetOpti
         (believed as NonNullable<FuzzDatabase['current']>).history,
         undefined,
         { cookie, token },
-        genuine,
+        { good: genuine, foreign: [] },
         truth,
       )
     },

@@ -11,9 +11,19 @@ import { Session, type Tokens } from '../../src/core/session/session.js'
 import type { Clock } from '../../src/core/support/clock.js'
 import { VirtualClock } from '../../src/core/support/virtual-clock.js'
 import { TokenCodec, type TokenCodecOptions } from '../../src/core/token/codec.js'
-import { sameHistory } from '../../src/core/token/history.js'
+import { type Guarantee, type History, sameHistory } from '../../src/core/token/history.js'
 import { TokenRejectedError } from '../../src/core/token/layout.js'
-import { ACCEPTED_ISSUERS, COUNTED_ISSUERS, forge, type Issued, issued, SECRETS, user } from './forged-tokens.js'
+import {
+  ACCEPTED_ISSUERS,
+  COUNTED_ISSUERS,
+  forge,
+  type Issued,
+  isForeign,
+  issued,
+  SECRETS,
+  user,
+  withSeenWritesOf,
+} from './forged-tokens.js'
 import { type Finding, Tally, type Target } from './target.js'
 
 interface TokenCase {
@@ -22,6 +32,8 @@ interface TokenCase {
   readonly valid: readonly string[]
   /** The tokens that a session of this user accepts. For a visitor without a login: all genuine ones. */
   readonly good: readonly string[]
+  /** The genuine tokens of other users. */
+  readonly foreign: readonly string[]
   readonly texts: readonly unknown[]
   /** A value of another type. A careless application could pass on a query parameter that is a list or an object. */
   readonly anything: unknown
@@ -38,6 +50,7 @@ const cases: fc.Arbitrary<TokenCase> = fc
     user,
     valid: issued.filter(token => isAcceptable(token, user)).map(({ text }) => text),
     good: issued.filter(token => isAcceptable(token, user ?? token.owner, COUNTED_ISSUERS)).map(({ text }) => text),
+    foreign: issued.filter(token => isForeign(token, user)).map(({ text }) => text),
     texts: forges.map(make => make(issued)),
     anything,
   }))
@@ -62,7 +75,7 @@ export function tokenTarget({ createCodec = options => new TokenCodec(options) }
     cpuBoundMs: 50,
     deadlineMs: 5_000,
     cases,
-    async check({ user, valid, good, texts, anything }) {
+    async check({ user, valid, good, foreign, texts, anything }) {
       for (const text of texts) {
         const isValid = typeof text === 'string' && valid.includes(text)
         const accepted = accepts(codec, text, user, seen)
@@ -72,10 +85,13 @@ export function tokenTarget({ createCodec = options => new TokenCodec(options) }
       const context = { codec, clock }
       const honest = new Session(context, texts.filter(text => good.includes(text as string)) as string[], { user })
       const forged = new Session(context, [...texts, anything] as Tokens, { user })
-      if (!sameHistory(forged.history, honest.history))
+      const sent = foreign.filter(text => texts.includes(text))
+      const own = honest.history
+      const expected = own.uncertain ? own : withSeenWritesOf(sent, own.reads, own)
+      if (!sameHistory(forged.history, expected))
         return { kind: 'accepted', message: 'the session has positions that are in no valid token' }
       new Session(context, anything as Tokens, { user })
-      return routes.compare(forged, honest, seen)
+      return routes.compare(forged.history, expected, honest.guarantee, seen)
     },
     async close() {},
   }
@@ -119,8 +135,8 @@ class Routes {
     }
   }
 
-  async compare(forged: Session, honest: Session, seen: Tally): Promise<Finding | undefined> {
-    const [got, expected] = [await this.#outcomeOf(forged), await this.#outcomeOf(honest)]
+  async compare(forged: History, honest: History, guarantee: Guarantee, seen: Tally): Promise<Finding | undefined> {
+    const [got, expected] = [await this.#outcomeOf(forged, guarantee), await this.#outcomeOf(honest, guarantee)]
     seen.count(expected === undefined ? 'reads that wait' : `reads by ${expected.rung}`)
     if ((got === undefined) !== (expected === undefined)) return { kind: 'wait', message: 'the forged tokens make a read wait' }
     if (got?.rung !== expected?.rung) {
@@ -130,10 +146,10 @@ class Routes {
   }
 
   /** The outcome of a read. `undefined` if the read waits for a replica: the clock stands still, so it would wait for ever. */
-  async #outcomeOf(session: Session): Promise<Outcome | undefined> {
-    const fence = fenceOf(session.history, session.guarantee, this.#cluster)
+  async #outcomeOf(history: History, guarantee: Guarantee): Promise<Outcome | undefined> {
+    const fence = fenceOf(history, guarantee, this.#cluster)
     const calledOff = new AbortController()
-    const request = { fence, ladder: DEFAULT_LADDER, guarantee: session.guarantee, signal: calledOff.signal }
+    const request = { fence, ladder: DEFAULT_LADDER, guarantee, signal: calledOff.signal }
     let outcome: Outcome | undefined
     const walk = new Walk(request)
     const served = Promise.resolve(this.#router.next(walk)).then(
