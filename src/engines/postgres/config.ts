@@ -21,8 +21,8 @@ export interface NodeOptions extends SqlNodeOptions<pg.PoolConfig, pg.Pool> {
 export type NodeAddress = string | pg.Pool | NodeOptions
 
 /**
- * An array of servers, or one string of URLs separated by commas, spaces or line breaks. Empty strings and `undefined` are
- * ignored, so you can pass an environment variable directly.
+ * An array of servers, or one string of URLs separated by commas, spaces or line breaks, without comments. Empty strings and
+ * `undefined` are ignored, so you can pass an environment variable directly.
  */
 export type NodeAddresses = readonly (NodeAddress | undefined)[] | string | undefined
 
