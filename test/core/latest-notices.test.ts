@@ -45,7 +45,7 @@ test('without a primary, reads fail at once, one line per outage says why, and e
   for (let outage = 0; outage < 2; outage++) {
     await browse(5)
     cluster.crash('a')
-    await pass(1_000)
+    if (outage === 0) await pass(1_000)
 
     const startedAt = simulation.now()
     for (let read = 0; read < 10; read++)

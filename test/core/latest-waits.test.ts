@@ -1,5 +1,6 @@
 /** How long reads with the guarantee `latest` wait for replicas. All times are virtual. */
 import { describe, expect, test } from 'vitest'
+import { fastest } from '../../src/index.js'
 import { latestWorld } from './latest-world.js'
 
 type World = Awaited<ReturnType<typeof latestWorld>>
@@ -51,6 +52,19 @@ test('short pages still wait for a replica with little lag, even beside a job th
     expect(session.lastOutcome?.node).toBe('b')
   }
   expect(db.core.stats().waits.succeeded).toBeGreaterThan(10)
+})
+
+test('reads without a session may use all of the primary’s slots, and a session does not wait behind them', async () => {
+  const world = await latestWorld({ lagMs: 60_000 }, { ladder: [fastest({ maxInFlight: 9 })] })
+  const { cluster, db, during, pass } = world
+  await world.browse(30, 100)
+  cluster.delay('app', 'a', 10)
+
+  const jobs = Promise.all(Array.from({ length: 90 }, () => db.readLatest(['k'])))
+  await pass(100)
+  expect(db.core.cluster.primary?.inFlight).toBe(9)
+  expect(await timeOf(world, 1, () => db.session().read(['k']))).toBeLessThan(70)
+  await during(() => jobs)
 })
 
 test.each([

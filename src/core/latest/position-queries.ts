@@ -91,7 +91,7 @@ export class PositionQueries<L extends Lease, N extends EngineNode<L>> {
   }
 
   async #send(): Promise<Latest | undefined> {
-    const { clock, cluster, monitor, warn } = this.#context
+    const { clock, cluster, monitor } = this.#context
     this.queriedAt = clock.now()
     const ceiling = this.upcoming
     this.upcoming = {}
@@ -110,10 +110,17 @@ export class PositionQueries<L extends Lease, N extends EngineNode<L>> {
       return position
     } catch (error) {
       monitor.nudge()
-      if (!this.#isFailing && !monitor.isStopped) warn(unanswered(primary, error))
+      if (!this.#isFailing) void this.#warnUnlessDown(primary, error)
       this.#isFailing = true
       return undefined
     }
+  }
+
+  /** A primary that is down has a log line of its own, which says what that means for reads. Never rejects. */
+  async #warnUnlessDown(primary: Node, error: unknown): Promise<void> {
+    const { monitor, warn } = this.#context
+    await monitor.refresh()
+    if (primary.usable && !monitor.isStopped) warn(unanswered(primary, error))
   }
 
   async #answerOf(primary: Node): Promise<LatestAnswer | undefined> {
