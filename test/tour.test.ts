@@ -59,7 +59,7 @@ test('sessions over HTTP: an author reads their write, while visitors stay on th
 test('commit wait: another instance reads a write without a token', async () => {
   await using writer = await openDatabase(cluster, { name: 'writer', guarantee: 'commit-wait' })
   await using reader = await openDatabase(cluster, { name: 'reader', guarantee: 'commit-wait' })
-  const find = async (body: string) => (await reader.pool.query(FIND, [body])).rows
+  const find = async (body: string) => (await reader.session().query(FIND, [body])).rows
 
   await writer.pool.query(SAVE, ['replicated'])
   expect(await find('replicated')).toHaveLength(1)

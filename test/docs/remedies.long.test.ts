@@ -370,7 +370,7 @@ test("with commit wait, requests see a worker's writes if it has commitWaitMs", 
   await expectRemedyPreventsStaleRead(async (_, hasRemedy) => {
     await pauseFor(web)
     await (hasRemedy ? waiting : naive).pool.query(WRITE)
-    return versionOn(web.pool)
+    return asVisitor(web, () => versionOn(web.pool))
   }, web)
 })
 
@@ -441,7 +441,7 @@ describe.each(['sessions', 'commit wait', 'the proxy'] as const)('right after a 
   const isProxy = mode === 'the proxy'
   const cacheRemedies = {
     sessions: ['latest'],
-    'commit wait': ['latest', 'invalidate'],
+    'commit wait': ['latest', 'background', 'invalidate'],
     'the proxy': ['hint', 'invalidate'],
   } as const
 
@@ -461,7 +461,7 @@ describe.each(['sessions', 'commit wait', 'the proxy'] as const)('right after a 
   test('a job finds its row', () => {
     const handlers: Record<typeof mode, (each: Site) => Promise<number>> = {
       sessions: each => lookUp(each, true),
-      'commit wait': each => withLatest(each, () => versionOn(each.pool)),
+      'commit wait': each => each.db!.background.run(() => versionOn(each.pool)),
       'the proxy': each => versionOn(each.workers!),
     }
     const story = duringWrite((each, hasRemedy) => (hasRemedy ? handlers[mode](each) : versionOn(each.pool)))
@@ -510,14 +510,11 @@ describe.each(['sessions', 'commit wait', 'the proxy'] as const)('right after a 
         await beginWrite(each)
         // The other stories let the wait time out. Here the replica ends it.
         if (hasRemedy) await Promise.all([...pending, cluster.resume(REPLICA)])
-        return versionOn(each.pool)
+        return asVisitor(each, () => versionOn(each.pool))
       }, site()))
   }
 
   if (mode === 'commit wait') {
-    test('db.background is no remedy for a shared cache', () =>
-      until(() => isStale(each => cachedAfterWrite(each, 'background'), site(), true), 'the cache keeps a stale version'))
-
     test('a page does not wait for a write in db.background, although the write waits', async () => {
       const { db, pool } = site()
       let isWaiting = false

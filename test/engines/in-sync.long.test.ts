@@ -121,7 +121,7 @@ describe('PostgreSQL', () => {
     testInSync(cluster, async config => {
       const db = await postgres({ ...config, pool: { maxUses: 20 } })
       onTestFinished(() => db.close())
-      return async text => (await db.pool.query(text)).rows.length
+      return async text => (await db.session().run(() => db.pool.query(text))).rows.length
     }))
 
   describe('the proxy', () =>
@@ -170,7 +170,7 @@ describeEachFlavor('in-sync replicas', flavor => {
   testInSync(cluster, async config => {
     const db = await mysql(config)
     onTestFinished(() => db.close())
-    return async text => ((await db.pool.promise().query(text))[0] as unknown[]).length
+    return async text => ((await db.session().run(() => db.pool.promise().query(text)))[0] as unknown[]).length
   })
 
   test('a changed entry is read from its locks and expires, and one of release 0.2.0 is read', async () => {

@@ -90,15 +90,14 @@ test('with sessions, a job finds its row without a session or with the token, bu
   await expectOnlyControlMisses(request, job => db.session(job.token).run(() => handle(job)), control)
 })
 
-test('with commit wait, a job finds its row only with latest', async () => {
+test('with commit wait, a job finds its row unless it opens a session', async () => {
   const db = await tidemark({ ...config, guarantee: 'commit-wait', commitWaitMs })
   const worker = await tidemark({ ...config, guarantee: 'latest', commitWaitMs })
   const naive = await tidemark({ ...config, guarantee: 'commit-wait', commitWaitMs })
   for (const each of [db, worker, naive]) onTestFinished(() => each.close())
   const request = () => order(db.pool)
-  const control: Handler = job => finds(naive.pool, job)
-  const handle: Handler = job => finds(db.pool, job)
-  const inWebProcess: Handler = job => db.withOptions({ guarantee: 'latest' }, () => handle(job))
+  const control: Handler = job => naive.session().run(() => finds(naive.pool, job))
+  const inWebProcess: Handler = job => finds(db.pool, job)
 
   await expectOnlyControlMisses(request, job => finds(worker.pool, job), control)
   await expectOnlyControlMisses(request, inWebProcess, control)

@@ -167,14 +167,14 @@ describe('deferBegin', () => {
     await check(request(deferring, 'GET'), [['begin'], [READ, 'replica']])
   })
 
-  test('applies to a POST with commit wait, which moves when it writes', async () => {
+  test('with commit wait, applies to a GET, which moves when it writes, and not to a POST', async () => {
     const db = await openFor(cluster, { guarantee: 'commit-wait', deferBegin: true })
-    const post = () => tokenExchange(db)(new Headers(), { method: 'POST', url: '/' }).session
+    const send = (method: string) => tokenExchange(db)(new Headers(), { method, url: '/' }).session
 
     // The replica serves once it is in sync.
     const steps: Step[] = [['begin'], [READ, 'replica'], [WRITE], [READ, 'primary']]
-    await vi.waitFor(() => check(post(), steps), { timeout: 30_000 })
-    await check(request(db, 'POST'), [['begin'], [READ, 'primary']])
+    await vi.waitFor(() => check(send('GET'), steps), { timeout: 30_000 })
+    await check(send('POST'), [['begin'], [READ, 'primary']])
   })
 
   test('is refused for MySQL, with the reason', async () => {

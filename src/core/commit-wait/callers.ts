@@ -27,6 +27,7 @@ import { type Bookmark, type Ceiling, neededOn, type Seen, type Source } from '.
 import { copyWith } from '../support/copy-with.js'
 import { untilAborted } from '../support/until-aborted.js'
 import type { CommitWaitContext, PrimaryPositions } from './context.js'
+import { ReadPoolBookmarks } from './read-pool-bookmarks.js'
 import { Spread } from './spread.js'
 
 /** After this many consecutive reads, a wait for a replica is worthwhile. */
@@ -48,6 +49,7 @@ export interface CallerRead {
 }
 
 export class Callers {
+  readonly ofReadPool: ReadPoolBookmarks
   readonly #context: CommitWaitContext
   readonly #queries: PrimaryPositions
   readonly #spread: Spread
@@ -55,6 +57,7 @@ export class Callers {
   constructor(context: CommitWaitContext, queries: PrimaryPositions) {
     this.#context = context
     this.#queries = queries
+    this.ofReadPool = new ReadPoolBookmarks(context)
     this.#spread = new Spread(context.cluster)
   }
 

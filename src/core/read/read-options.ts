@@ -7,6 +7,7 @@ import type { StatementKey } from '../node/read-times.js'
 import type { Ladder } from '../routing/ladder.js'
 import type { Requester } from '../routing/walk.js'
 import type { Bookmark, Source } from '../session/bookmark.js'
+import type { Session } from '../session/session.js'
 import type { ScopeId } from '../token/scope.js'
 import type { OwnValue } from './own-values.js'
 
@@ -53,6 +54,8 @@ export interface RouteOptions {
   readonly share?: Share | undefined
   /** @internal Set if one of the two pools has sent the read. */
   readonly side?: 'primary' | 'replica' | undefined
+  /** @internal For a lag check: the session whose replica should answer, although the check ignores that session's writes. */
+  readonly lagCheckOf?: Session | undefined
   /** @internal Rows reach the caller before the answer is whole. */
   readonly isStream?: boolean | undefined
   /** @internal For a caller with sockets of its own: the server that its socket to a balanced address leads to. */

@@ -21,10 +21,11 @@
  * - A read that the application keeps off the primary is not bound, nor is any read while the primary is down. Both could fail.
  *   A read that is on the primary for this rule does not wait for a primary that has gone silent (`execution/in-flight.ts`).
  * - The servers behind a balanced address count as one. To tell them apart, each read would need a position query.
- * - Sessions without a request, and those that outlive it, are not bound. They could stay on the primary for days.
+ * - Outside a request, only the read pool is bound (`commit-wait/read-pool-bookmarks.ts`).
  */
 import type { CallerRead, Callers } from '../commit-wait/callers.js'
 import type { CommitWaitContext } from '../commit-wait/context.js'
+import { LastingBookmark } from '../commit-wait/read-pool-bookmarks.js'
 import type { PrimaryReason } from '../events/primary-reason.js'
 import { checkPrimary } from '../execution/node-errors.js'
 import type { Node } from '../node/node.js'
@@ -45,6 +46,9 @@ interface Parts {
 
 const QUERY_EVERY_MS = 1_000
 const MAX_WAIT_MS = 1_000
+/** Outside a request, the read pool may wait this long for a replica, but then not again for this multiple of its wait. */
+const LONG_WAIT_MS = 5_000
+const LONG_WAIT_PAUSE_FACTOR = 10
 /** A page with so few reads does not wait in its first second. Time alone would not protect it: the known lag is a lower bound. */
 const SHORT_PAGE_READS = 4
 /** This much of a pause between two reads counts as reading, since an application needs time for the rows. */
@@ -63,6 +67,40 @@ const CHOSEN_BY_TIDEMARK: ReadonlySet<PrimaryReason> = new Set([
   'catalog-pending',
   'not-understood',
 ])
+
+/** A plain read pool ran these on its replica, so its application has not asked for the primary either. */
+const MOVED_FROM_READ_POOL: ReadonlySet<PrimaryReason> = new Set(['transaction', 'isolation', 'connection-state'])
+
+/** What decides which later reads a statement binds. */
+export interface OrderFacts {
+  readonly side?: 'primary' | 'replica' | undefined
+  readonly scopes?: readonly ScopeId[] | undefined
+  /** The statement's own guarantee, or else that of its scope. */
+  readonly guarantee?: string | undefined
+  /** Why it runs on the primary, if that is known. */
+  readonly reason?: PrimaryReason | undefined
+  /** Although only the primary can run it, it may return rows that replicas have too, as a join with an unlogged table does. */
+  readonly showsReplicatedRows?: boolean | undefined
+}
+
+/** As {@link requestBookmarkOf}, but also for the read pool outside a request. */
+export function orderBookmarkOf(session: Session | undefined, facts: OrderFacts, callers: Callers): Bookmark | undefined {
+  if (!bindsLaterReads(facts)) return undefined
+
+  const isInRequest = session?.needs.request?.isOver === false
+  if (facts.side !== 'replica' || isInRequest) return requestBookmarkOf(session, facts.scopes)
+
+  const guarantee = facts.guarantee === 'read-your-writes' ? session?.guarantee : (facts.guarantee ?? session?.guarantee)
+  if (guarantee === 'eventual' || (guarantee === 'commit-wait' && session === undefined)) return callers.ofReadPool.of()
+  // With the other guarantees, the session's fence keeps the order.
+  const needsOwn = guarantee === 'read-your-writes' && facts.scopes === undefined && session !== undefined
+  return needsOwn ? callers.ofReadPool.of(session.bookmark) : undefined
+}
+
+function bindsLaterReads({ reason, side, showsReplicatedRows }: OrderFacts): boolean {
+  if (reason === undefined || CHOSEN_BY_TIDEMARK.has(reason)) return true
+  return reason === 'primary-only' ? showsReplicatedRows === true : side === 'replica' && MOVED_FROM_READ_POOL.has(reason)
+}
 
 /**
  * The bookmark in which a read is noted for its request. `undefined`: the read binds no later one. `reason`: why it runs on
@@ -96,12 +134,20 @@ export function isBoundToRequest(read: WantedRead, ladders: Ladders, ladder = la
 
 /** Begins a read that the ladder routes. `undefined`: it neither binds nor is bound. */
 export function beginRequestRead(read: WantedRead, { context, latest }: Parts): RequestRead | undefined {
-  const bookmark = requestBookmarkOf(read.session, read.options.scopes)
+  const { side, scopes, on, lagCheckOf } = read.options
+  const guarantee = lagCheckOf === undefined ? read.needs.guarantee : undefined
+  const bookmark = orderBookmarkOf(lagCheckOf ?? read.session, { side, scopes, guarantee }, latest.callers)
   if (bookmark === undefined) return undefined
 
   const ladder = ladderFor(read, context, true)
   const isPrimaryOnly = ladder.every(({ fallback }) => fallback)
-  return isPrimaryOnly ? undefined : new RequestRead(context, latest.callers, bookmark, isBoundToRequest(read, context, ladder))
+  if (isPrimaryOnly) return undefined
+
+  if (bookmark instanceof LastingBookmark) {
+    const isBound = on !== 'replica' && ladder.some(fallsBackToPrimary)
+    return new RequestRead(context, latest.callers, bookmark, isBound, bookmark)
+  }
+  return new RequestRead(context, latest.callers, bookmark, isBoundToRequest(read, context, ladder), lagCheckOf?.bookmark)
 }
 
 /**
@@ -114,6 +160,8 @@ function pauseLimitMs({ run, readingMs }: Bookmark): number {
 
 /** One read of a request. */
 export class RequestRead {
+  /** Names the replica that the read stays with, if its own session's bookmark does not. */
+  readonly prefers: Bookmark | undefined
   readonly #context: CommitWaitContext
   readonly #callers: Callers
   readonly #read: CallerRead
@@ -121,7 +169,8 @@ export class RequestRead {
   #standsIn = false
 
   /** Without `isBound`, the read may go to any server, and only binds later reads. */
-  constructor(context: CommitWaitContext, callers: Callers, bookmark: Bookmark, isBound: boolean) {
+  constructor(context: CommitWaitContext, callers: Callers, bookmark: Bookmark, isBound: boolean, prefers?: Bookmark) {
+    this.prefers = prefers
     this.#context = context
     this.#callers = callers
     this.#read = callers.beginRead(bookmark, isBound)
@@ -135,6 +184,8 @@ export class RequestRead {
 
     const source = requestSourceOf('node' in server ? server : { node: server, incarnation: server.incarnation })
     if (raise?.ceiling === neededOn(source, seen)) return true
+    // No position of a balanced address is ever known, so a lasting bookmark would never be satisfied there.
+    if (source.node.balanced && this.#read.bookmark instanceof LastingBookmark) return true
     return !this.#context.cluster.writable || this.#callers.allows(this.#read, source)
   }
 
@@ -145,7 +196,9 @@ export class RequestRead {
     const ceiling = neededOn(requestSourceOf(source), this.#read.seen)!
 
     const startedAt = clock.now()
-    await this.#queryIfDue(source.node, ceiling, signal)
+    const { bookmark } = this.#read
+    if (bookmark instanceof LastingBookmark) await this.#waitToReturn(bookmark, source.node, ceiling, signal)
+    else await this.#queryIfDue(source.node, ceiling, signal)
     walk.waitedMs += clock.now() - startedAt
 
     return { fence: this.#join(fence, ceiling), raise: { ceiling, withoutPrimary: raise?.withoutPrimary ?? fence } }
@@ -165,6 +218,7 @@ export class RequestRead {
   /** Notes the read's answer. */
   saw(source: Source): void {
     this.#countTime()
+    if (this.prefers !== undefined && source.node.role === 'replica') this.prefers.replica = source.node
     if (!this.#standsIn) this.#callers.saw(this.#read.bookmark, requestSourceOf(source))
   }
 
@@ -197,6 +251,31 @@ export class RequestRead {
     if (limitMs > 0) bookmark.waitsFrom = bookmark.queriesFrom
 
     // If the primary has just gone silent, the read must not be sent there.
+    if (this.#callers.positionOf(ceiling) === undefined) await checkPrimary(this.#context, signal)
+  }
+
+  /**
+   * Waits for `replica` with a bookmark that many callers may share. All of them wait until one wait fails, because a single
+   * read on the primary would raise the ceiling for the others again.
+   */
+  async #waitToReturn(
+    bookmark: LastingBookmark,
+    replica: Node,
+    ceiling: Ceiling,
+    signal: AbortSignal | undefined,
+  ): Promise<void> {
+    const { clock } = this.#context
+    const startedAt = clock.now()
+    if (startedAt < bookmark.waitsFrom) return
+
+    bookmark.lagMs = replica.lagMs
+    await this.#callers.wait(bookmark, replica, ceiling, signal, startedAt < bookmark.longWaitsFrom ? MAX_WAIT_MS : LONG_WAIT_MS)
+
+    const now = clock.now()
+    const waitedMs = now - startedAt
+    if (waitedMs > MAX_WAIT_MS) bookmark.longWaitsFrom = now + LONG_WAIT_PAUSE_FACTOR * waitedMs
+    bookmark.waitsFrom = Math.min(bookmark.waitsFrom, now + Math.max(QUERY_EVERY_MS, 2 * waitedMs))
+
     if (this.#callers.positionOf(ceiling) === undefined) await checkPrimary(this.#context, signal)
   }
 

@@ -74,6 +74,10 @@ export interface Step {
   readonly reason?: PrimaryReason | undefined
   /** The guarantee that a read has asked for. Default: the session's. */
   readonly guarantee?: TokenlessGuarantee | 'read-your-writes' | 'eventual' | undefined
+  /** @internal With the next field, see `OrderFacts`. */
+  readonly side?: 'primary' | 'replica' | undefined
+  /** @internal */
+  readonly showsReplicatedRows?: boolean | undefined
   /** Whether Tidemark has added the statement. It then counts as no read. Default false. */
   readonly isOwn?: boolean | undefined
   /** Whether another server could run it. Its connection is then cut if its replica falls silent. Default false. */

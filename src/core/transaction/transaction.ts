@@ -37,7 +37,7 @@ import type { KeptRead } from '../latest/latest-fences.js'
 import type { Node } from '../node/node.js'
 import type { Position } from '../position/position.js'
 import { noteLackingRead } from '../read/read-on-primary.js'
-import { RequestRead, requestBookmarkOf, requestSourceOf } from '../read/request-order.js'
+import { orderBookmarkOf, RequestRead, requestBookmarkOf, requestSourceOf } from '../read/request-order.js'
 import { NotServedError } from '../routing/not-served-error.js'
 import type { KeptValue } from '../routing/session-cache.js'
 import { LATEST_WAIT_MS } from '../routing/wait-allowance.js'
@@ -460,9 +460,11 @@ export class Transaction<L extends Lease, K extends L = L> {
     }
   }
 
-  /** The bookmark of the statement's HTTP request, if Tidemark has chosen this server. */
+  /** The bookmark of the statement's HTTP request or read pool, if Tidemark has chosen this server. */
   #requestBookmarkOf(step: Step): Bookmark | undefined {
-    return requestBookmarkOf(step.session, this.route?.scopes, this.reads.reasonOf(step))
+    const { session, side, showsReplicatedRows, guarantee = session?.guarantee ?? 'eventual' } = step
+    const facts = { side, showsReplicatedRows, guarantee, scopes: this.route?.scopes, reason: this.reads.reasonOf(step) }
+    return orderBookmarkOf(session, facts, this.#host.callers)
   }
 
   #noteStream<R>({ step, bookmark }: SentStep, answer: Promise<R>): Promise<R> {

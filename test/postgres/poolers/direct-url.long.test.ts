@@ -69,7 +69,7 @@ describe.skipIf(pgBouncerMissing)('directUrl', () => {
     const round = async () => {
       const id = ++ids
       await writer.db.pool.query('INSERT INTO items VALUES ($1)', [id])
-      expect((await reader.db.pool.query('SELECT id FROM items WHERE id = $1', [id])).rows).toEqual([{ id }])
+      expect((await reader.db.session().query('SELECT id FROM items WHERE id = $1', [id])).rows).toEqual([{ id }])
       await new Promise(resolve => setTimeout(resolve, 30))
       return condition()
     }

@@ -18,6 +18,8 @@ export interface Classified {
   readonly forced: boolean
   /** Whether it may read a table that replicas lack rows of. Default false. */
   readonly isUnreplicated?: boolean
+  /** See `OrderFacts`. The text does not show whether an unreplicated table is the only one that it reads. */
+  readonly showsReplicatedRows?: boolean
   /** Why such a statement needs the primary. */
   readonly reason?: string
 }
@@ -109,5 +111,6 @@ function skimmed(text: string, statement: Statement): Statement {
 function classified(statement: Statement): Classified {
   const { kind, replica, hint, state, mayWrite } = statement
   const standby = hint === undefined ? replica : hint === 'replica' && (kind === 'read' || kind === 'unknown')
-  return { statement, standby, state, onlyReads: kind === 'read' && !mayWrite, forced: standby && !replica }
+  const showsReplicatedRows = replica || statement.callsCode
+  return { statement, standby, state, showsReplicatedRows, onlyReads: kind === 'read' && !mayWrite, forced: standby && !replica }
 }

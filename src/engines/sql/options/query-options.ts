@@ -4,6 +4,7 @@ import type { Share } from '../../../core/fairness/pool-shares.js'
 import type { Ladder } from '../../../core/routing/ladder.js'
 import type { WritePolicy } from '../../../core/routing/write-policy.js'
 import type { Bookmark } from '../../../core/session/bookmark.js'
+import type { Session } from '../../../core/session/session.js'
 
 /** Options for one statement. */
 export interface QueryOptions {
@@ -50,6 +51,8 @@ export interface StatementOptions extends QueryOptions {
   readonly logEntry?: LoggedStatement | null | undefined
   /** Ends the statement's waits, but not a running statement. */
   readonly waitSignal?: AbortSignal | undefined
+  /** See `RouteOptions.lagCheckOf`. */
+  readonly lagCheckOf?: Session | undefined
   /** For a checked-out client: see `RouteOptions.bookmark`. */
   readonly bookmark?: Bookmark | undefined
 }

@@ -27,6 +27,7 @@
 
 import type { Scope } from '../../../core/execution/execution-context.js'
 import type { Share } from '../../../core/fairness/pool-shares.js'
+import { orderBookmarkOf } from '../../../core/read/request-order.js'
 import type { KeptValue } from '../../../core/routing/session-cache.js'
 import { COMMITTED } from '../../../core/routing/write-policy.js'
 import { Bookmark } from '../../../core/session/bookmark.js'
@@ -85,6 +86,8 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   readonly #options: SqlCheckoutOptions<T>
   /** What the client has seen with commit wait. After a statement of a session, it is that session's. */
   #bookmark: Bookmark | undefined
+  /** For a client of the read pool: where its last statement was noted. */
+  #ofReadPool: Bookmark | undefined
   /** `discarded`: it was released with an error, so its running statements may fail. */
   #release: 'released' | 'discarded' | undefined
   /** The error with which {@link holdConnection} has last failed. */
@@ -250,6 +253,8 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   /** With commit wait, a client's reads never go backwards, whichever sessions they belong to. */
   withBookmark<O extends StatementOptions>(scope: Scope, options: O): O {
     const session = sessionOf(scope)
+    if (options.side === 'replica') this.#keepOrderOfReadPool(scope)
+
     const hasCommitWait = (session?.guarantee ?? scope) === 'commit-wait'
     const isJobWithCommitWait = scope === 'latest' && this.statements.executor.commitWait !== undefined
     if (!(hasCommitWait || isJobWithCommitWait) || this.isOnPrimary) return options
@@ -416,6 +421,16 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     if (refusal !== undefined) throw refusal
 
     this.#hasTemporaryTable ||= classified.statement.hasTemporaryDdl === true
+  }
+
+  /** A client that outlives a request, or passes from one session to another, takes along what it has seen. */
+  #keepOrderOfReadPool(scope: Scope): void {
+    const guarantee = typeof scope === 'object' ? undefined : scope
+    const bookmark = orderBookmarkOf(sessionOf(scope), { side: 'replica', guarantee }, this.statements.executor.callers)
+    if (bookmark === undefined || bookmark === this.#ofReadPool) return
+
+    if (this.#ofReadPool !== undefined) bookmark.include(this.#ofReadPool)
+    this.#ofReadPool = bookmark
   }
 
   #finishRelease(): void {

@@ -4,6 +4,7 @@
  * A lag check asks about a replica itself. The primary would answer that there is no lag, and reads move there precisely when
  * the replicas lag. So such a statement ignores its session, and stays with the read pool's addresses (`lag-check.ts`).
  */
+import type { Scope } from '../../../core/execution/execution-context.js'
 import { replica } from '../../../core/routing/replica.js'
 import { copyWith } from '../../../core/support/copy-with.js'
 import type { StatementOptions } from '../options/query-options.js'
@@ -25,7 +26,8 @@ export function isReadOfReplicaPool(
 }
 
 /** The options with which a lag check must be sent, without a session. `undefined`: it runs with those that it has. */
-export function lagCheckOptions(statement: SqlStatement, options: StatementOptions): StatementOptions | undefined {
+export function lagCheckOptions(statement: SqlStatement, options: StatementOptions, scope?: Scope): StatementOptions | undefined {
   const hasThem = options.ladder === ON_ANY_REPLICA.ladder
-  return !hasThem && isReadOfReplicaPool(statement, options) ? copyWith(options, ON_ANY_REPLICA) : undefined
+  const lagCheckOf = typeof scope === 'object' ? scope : undefined
+  return !hasThem && isReadOfReplicaPool(statement, options) ? copyWith(options, { ...ON_ANY_REPLICA, lagCheckOf }) : undefined
 }

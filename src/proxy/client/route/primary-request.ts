@@ -51,7 +51,8 @@ class PrimaryRequest {
   #pins: boolean
   /** Whether the client may see data that the replicas do not have yet. */
   #showsData = false
-  #hasPlainCursor = false
+  /** Whether it has a read that needs the primary, although it returns rows that replicas have too, and gives no token. */
+  #showsReplicatedRows = false
 
   constructor(request: Request, why: Fallback, client: Client, primary: ServerConnection) {
     this.#request = request
@@ -79,7 +80,7 @@ class PrimaryRequest {
     }
 
     if (this.#showsData) bookmarks.expectPrimary(why.reason, why.isCounted === true)
-    if (this.#showsData && this.#hasPlainCursor) bookmarks.expectCursor()
+    if (this.#showsData && this.#showsReplicatedRows) bookmarks.expectReplicatedRows()
     if (this.#pins) transaction.leave()
   }
 
@@ -124,7 +125,8 @@ class PrimaryRequest {
     this.#showsData ||= takesSnapshot && !onlyChangesSession && !readsNoTable(classified)
 
     const query = declaresCursor && !state.mayHaveTemporary ? plainCursorQuery(text, this.#client) : undefined
-    this.#hasPlainCursor ||= query !== undefined
+    const isUnreplicatedJoin = this.#why.reason === 'primary-only' && classified.onlyReads && classified.showsReplicatedRows
+    this.#showsReplicatedRows ||= query !== undefined || isUnreplicatedJoin === true
     const sent = { path: 'proxy', pins: query === undefined ? pins : pinsTransaction(query) } as const
     const { recordsPosition, isHeld, countsWrite } = consequencesOf(query ?? classified, sent)
     if (recordsPosition && !isHeld) step.write = 'skips-wait'

@@ -59,10 +59,10 @@ export class Bookmarks {
   }
 
   /**
-   * The statement of {@link expectPrimary} is a cursor that only reads. Its client gets no position, and has not asked for the
-   * primary. So it binds the HTTP request, which may go on to load the rows that the cursor's rows refer to.
+   * The statement of {@link expectPrimary} is a plain cursor, or a join with an unlogged table. Its client gets no position, and
+   * has not asked for the primary. So it binds the HTTP request, which may go on to load the rows that its rows refer to.
    */
-  expectCursor(): void {
+  expectReplicatedRows(): void {
     this.#boundByPrimary ??= requestBookmarkOf(this.#client.tokens.session)
   }
 
