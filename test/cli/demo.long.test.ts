@@ -2,17 +2,17 @@
 import type { ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import { chmodSync, mkdtempSync, readdirSync, rmSync } from 'node:fs'
-import { createServer, IncomingMessage, request, ServerResponse } from 'node:http'
+import { createServer, IncomingMessage, ServerResponse } from 'node:http'
 import { type AddressInfo, Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { BrowserContextOptions, Page } from 'playwright-core'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { Browser, UnavailableError } from '../../src/cli/demo/browser.js'
+import type { DemoState } from '../../src/cli/demo/demo-page.js'
 import { evaluate } from '../../src/cli/demo/once.js'
-import type { DemoState } from '../../src/cli/demo/pages.js'
 import { photoRoutes } from '../../src/cli/demo/photo-app.js'
-import type { Store } from '../../src/cli/demo/policies.js'
+import { pathOf, type Store } from '../../src/cli/demo/policies.js'
 import { PRESET_NAMES } from '../../src/cli/demo/presets.js'
 import { POLICY_NAMES, type PolicyName, type Score, Scoreboard } from '../../src/cli/demo/scoreboard.js'
 import { authorOf, rememberPost } from '../../src/cli/demo/visitor.js'
@@ -27,8 +27,8 @@ import { openDemo } from './open-demo.js'
 const LAG_MS = 1_500
 /** Far longer than any of it takes. */
 const POLL = { timeout: PATIENCE_MS }
-/** Each of four policies may take nine seconds on a busy machine, and servers have to start and stop. */
-const ONCE_TIMEOUT_MS = 90_000
+/** Each of five policies may take nine seconds on a busy machine, and servers have to start and stop. */
+const ONCE_TIMEOUT_MS = 120_000
 const NO_SIGNAL = new AbortController().signal
 
 let cli: CompiledCli
@@ -48,6 +48,8 @@ afterAll(() => {
 
 const startDemo = (...args: string[]) => openDemo(cli, args, { TMPDIR: temporary })
 
+const visit = (url: string, policy: PolicyName) => new Browser(`${url}/${pathOf(policy)}`, NO_SIGNAL)
+
 const leftProcesses = () => allProcesses().filter(pid => commandLine(pid).includes(temporary))
 const leftFiles = () => readdirSync(temporary).filter(name => name.startsWith('tidemark-cluster-'))
 
@@ -56,7 +58,7 @@ function cookiesAfterPost(): string[] {
   const req = new IncomingMessage(new Socket())
   const res = new ServerResponse(req)
   authorOf(req, res)
-  rememberPost(res, { policy: 'tidemark', id: 7, caption: 'Gone', reportedLost: false })
+  rememberPost(res, { primary: 'primary', id: 7, caption: 'Gone', reportedLost: false })
   return (res.getHeader('Set-Cookie') as string[]).map(cookie => cookie.split(';')[0]!)
 }
 
@@ -80,6 +82,15 @@ describe('the page', () => {
     fetch(`${url}/settings`, { method: 'POST', body: new URLSearchParams(fields), headers })
   const scoreOf = async (name: PolicyName) => (await state()).scores.find(score => score.name === name)!
 
+  /** Lets the replicas catch up, so that none counts as stuck, and then holds back all later writes. Resets the counts. */
+  async function holdReplicas(): Promise<void> {
+    onTestFinished(async () => void (await settings({ lagMs: String(LAG_MS) })))
+    await settings({ lagMs: '0' })
+    const isLevel = ({ positions }: DemoState) => new Set(Object.values(positions).map(each => each?.offset)).size === 1
+    await until(async () => isLevel(await state()), 'the replicas have caught up')
+    await settings({ lagMs: '60000', reset: '1' })
+  }
+
   test('shows both sides, and loads nothing but its own script and style', async () => {
     const response = await fetch(url)
     const page = await response.text()
@@ -97,10 +108,10 @@ describe('the page', () => {
   })
 
   test('an author misses the own photo with any replica; a follower does not know', async () => {
-    await settings({ policy: 'any replica', lagMs: '60000', reset: '1' })
-    const author = new Browser(url, NO_SIGNAL)
+    await holdReplicas()
+    const author = visit(url, 'any replica')
     expect(await author.post('/photos', { caption: 'First light' })).toMatch(/Your photo is missing!.*db-[23]/)
-    expect(await new Browser(url, NO_SIGNAL).get('/feed')).not.toContain('is missing')
+    expect(await visit(url, 'any replica').get('/feed')).not.toContain('is missing')
     await settings({ lagMs: String(LAG_MS) })
     await expect.poll(() => author.get('/me'), POLL).toMatch(/Your photo is here/)
     const { writes, violations, followerReadsByNode } = await scoreOf('any replica')
@@ -110,39 +121,42 @@ describe('the page', () => {
   })
 
   test('with Tidemark the photo is there at once, from the primary, and later from a replica', async () => {
-    await settings({ policy: 'tidemark', lagMs: '60000', reset: '1' })
-    const author = new Browser(url, NO_SIGNAL)
+    await holdReplicas()
+    const author = visit(url, 'tidemark')
     expect(await author.post('/photos', { caption: 'Second light' })).toMatch(/Your photo is here.*<b>db-1<\/b>/)
-    expect(await new Browser(url, NO_SIGNAL).get('/feed')).toMatch(/served by <b>db-[23]<\/b>/)
+    expect(await visit(url, 'tidemark').get('/feed')).toMatch(/served by <b>db-[23]<\/b>/)
     await settings({ lagMs: String(LAG_MS) })
     await expect.poll(() => author.get('/me'), POLL).toMatch(/Your photo is here.*<b>db-[23]<\/b>/)
     const { ownReads, violations, readsByNode } = await scoreOf('tidemark')
     expect([violations, ownReads > 1, readsByNode['db-1']! > 0]).toEqual([0, true, true])
   })
 
-  test('with commit wait a follower sees the photo at once: from the primary with much lag, and from a replica without', async () => {
-    onTestFinished(async () => void (await settings({ lagMs: String(LAG_MS) })))
-    await settings({ policy: 'commit wait', lagMs: '60000', reset: '1' })
-    const [author, follower] = [new Browser(url, NO_SIGNAL), new Browser(url, NO_SIGNAL)]
-    let posts = 0
-    const postAndLook = async () => {
-      const caption = `Shared light ${++posts}.`
-      await author.post('/photos', { caption })
-      const feed = await follower.get('/feed')
-      expect(feed).toContain(caption)
-      return /served by <b>(db-\d)/.exec(feed)?.[1]
-    }
+  test.each(['latest', 'commit wait'] as const)(
+    'with %s a follower sees the photo at once, and lag decides where',
+    async policy => {
+      await holdReplicas()
+      const [author, follower] = [visit(url, policy), visit(url, policy)]
+      let posts = 0
+      const postAndLook = async () => {
+        const caption = `Shared light ${++posts}.`
+        await author.post('/photos', { caption })
+        const feed = await follower.get('/feed')
+        expect(feed).toContain(caption)
+        return /served by <b>(db-\d)/.exec(feed)?.[1]
+      }
 
-    expect(await postAndLook()).toBe('db-1')
+      expect(await postAndLook()).toBe('db-1')
 
-    await settings({ lagMs: '0' })
-    await until(async () => (await postAndLook()) !== 'db-1', 'a replica serves', POLL.timeout)
-    expect(await scoreOf('commit wait')).toMatchObject({ writes: posts, violations: 0 })
-  })
+      await settings({ lagMs: '0' })
+      await postAndLook()
+      await expect.poll(() => follower.get('/feed'), POLL).toMatch(/served by <b>db-[23].*Shared light 2/s)
+      expect(await scoreOf(policy)).toMatchObject({ writes: posts, violations: 0 })
+    },
+  )
 
   test('shows a median only from the third value on', async () => {
-    await settings({ policy: 'primary', reset: '1' })
-    const author = new Browser(url, NO_SIGNAL)
+    await settings({ reset: '1' })
+    const author = visit(url, 'primary')
     const medians: (number | null)[] = []
     for (const caption of ['One', 'Two', 'Three']) {
       await author.post('/photos', { caption })
@@ -151,20 +165,17 @@ describe('the page', () => {
     expect(medians).toEqual([null, null, expect.any(Number)])
   })
 
-  test.each(['sessions', 'commit-wait'])('links to the dashboard of its cluster with %s', async name => {
+  test.each(['latest', 'sessions', 'commit-wait'])('links to the dashboard of its cluster with %s', async name => {
     const visitor = new Browser(url, NO_SIGNAL)
     expect(await visitor.get('/')).toContain(`href="/dashboard/${name}/"`)
     expect(await visitor.get(`/dashboard/${name}/`)).toContain('Topology')
   })
 
-  test.each(['sessions', 'commit-wait'])(
+  test.each(['latest', 'sessions', 'commit-wait'])(
     'the dashboard with %s has a canary, and reports no mixed modes or tokens',
     async name => {
       const author = new Browser(url, NO_SIGNAL)
-      for (const policy of ['tidemark', 'commit wait']) {
-        await settings({ policy })
-        await author.post('/photos', { caption: 'Both ways' })
-      }
+      for (const path of ['tidemark', 'commit-wait', 'latest']) await author.post(`/${path}/photos`, { caption: 'All modes' })
 
       const events = await fetch(`${url}/dashboard/${name}/events`)
       let seen = ''
@@ -178,48 +189,6 @@ describe('the page', () => {
     },
   )
 
-  test('a photo posted under one policy is not held against another', async () => {
-    await settings({ policy: 'any replica', reset: '1' })
-    const author = new Browser(url, NO_SIGNAL)
-    await author.post('/photos', { caption: 'Third light' })
-    await settings({ policy: 'tidemark' })
-    await author.get('/me')
-    expect(await scoreOf('tidemark')).toMatchObject({ reads: 1, ownReads: 0, violations: 0 })
-  })
-
-  test('every policy shows the photos of earlier turns once, in order, however far the replicas lag', async () => {
-    onTestFinished(async () => void (await settings({ lagMs: String(LAG_MS) })))
-    await settings({ policy: 'primary', lagMs: '60000' })
-    const author = new Browser(url, NO_SIGNAL)
-    const posted: string[] = []
-
-    for (const policy of ['tidemark', 'commit wait', 'tidemark', 'primary', 'tidemark', 'commit wait', 'any replica']) {
-      posted.unshift(`Turn ${posted.length}`)
-      await author.post('/photos', { caption: posted[0]! })
-      await settings({ policy })
-      expect((await author.get('/me')).match(/Turn \d+(?=<\/span>)/g), policy).toEqual(posted)
-    }
-
-    // The control: the replicas still lag.
-    expect(await author.post('/photos', { caption: 'Too late' })).toContain('Your photo is missing!')
-  })
-
-  test('a post that is in flight when the turn passes reaches the next cluster', async () => {
-    await settings({ policy: 'primary' })
-    // The server sends "100 Continue" as it starts the handler, which then waits for the body.
-    const post = request(`${url}/photos`, { method: 'POST', headers: { expect: '100-continue' } })
-    await once(post, 'continue')
-
-    const passed = settings({ policy: 'commit wait' })
-    // A change of the lag gives the turn some time to pass, if it does not wait for the post.
-    for (const lagMs of [LAG_MS + 1, LAG_MS]) await settings({ lagMs: String(lagMs) })
-    expect((await state()).policy).toBe('primary')
-    post.on('response', response => response.resume()).end('caption=Just+in+time')
-    await passed
-
-    expect(await new Browser(url, NO_SIGNAL).get('/feed')).toContain('Just in time')
-  })
-
   describe.skipIf(chromiumMissing !== undefined)('in Chromium', () => {
     async function newPage(options?: BrowserContextOptions): Promise<Page> {
       const browser = await launch()
@@ -230,10 +199,9 @@ describe('the page', () => {
       return page
     }
 
-    /** Opens the page with stopped timers, so that it posts and passes the turn only when the test advances its clock. */
-    async function openStopped(policy: PolicyName): Promise<Page> {
-      onTestFinished(async () => void (await settings({ lagMs: String(LAG_MS) })))
-      await settings({ policy, lagMs: '60000', reset: '1' })
+    /** Opens the page with stopped timers, so that it posts only when the test advances its clock. */
+    async function openStopped(): Promise<Page> {
+      await holdReplicas()
 
       const page = await newPage({ reducedMotion: 'reduce' })
       await page.clock.install({ time: 0 })
@@ -242,14 +210,52 @@ describe('the page', () => {
       return page
     }
 
+    const profileOf = (page: Page, policy: PolicyName) => page.locator(`[data-side="${policy}"] [data-profile]`)
+
     async function postByHand(page: Page, caption: string): Promise<void> {
       await page.getByLabel('Caption').fill(caption)
       await page.keyboard.press('Enter')
-      await page.locator('#profile').getByText(caption).waitFor()
+      for (const policy of ['any replica', 'latest', 'tidemark'] as const) {
+        await profileOf(page, policy).getByText(caption).waitFor({ state: 'attached' })
+      }
     }
 
+    test('opens with one post missing without Tidemark, and present with its default', async () => {
+      const page = await openStopped()
+      await postByHand(page, 'Side by side')
+
+      expect(await page.locator('.side:visible h2').allInnerTexts()).toEqual([
+        expect.stringContaining('Without Tidemark'),
+        expect.stringContaining('With Tidemark: the default'),
+      ])
+      expect(await page.locator('[data-profile]:visible .verdict strong').allInnerTexts()).toEqual([
+        'Your photo is missing!',
+        'Your photo is here',
+      ])
+    })
+
+    test('a blank caption is refused, and not taken for an outage', async () => {
+      const page = await openStopped()
+      await page.getByLabel('Caption').fill('  ')
+      expect(await page.locator('[name=caption]:invalid').count()).toBe(1)
+
+      await page.evaluate("document.querySelector('#post').noValidate = true")
+      await page.keyboard.press('Enter')
+      await profileOf(page, 'latest').getByText('Nothing was saved: a caption needs').waitFor()
+    })
+
+    test('buttons pause and resume a replica', async () => {
+      const page = await openStopped()
+      await page.getByRole('button', { name: 'Pause db-2' }).click()
+      await page.locator('[data-mark=db-2]').getByText('paused').waitFor()
+
+      await page.getByRole('button', { name: 'Resume db-2' }).click()
+      await expect.poll(state).toMatchObject({ paused: [], ofCommitWait: { paused: [] } })
+    })
+
     test('the log shows the token ahead of the replicas until they reach it, and explains each read', async () => {
-      const page = await openStopped('tidemark')
+      const page = await openStopped()
+      await page.getByLabel('Sessions with tokens').check()
       const text = (selector: string) => page.locator(selector).innerText()
       const stem = (selector: string) => `parseFloat(getComputedStyle(document.querySelector('${selector}'), '::before').left)`
       const pixelsBehind = (node: string) => page.evaluate<number>(`${stem('#token')} - ${stem(`[data-mark=${node}]`)}`)
@@ -266,34 +272,38 @@ describe('the page', () => {
       await expect.poll(() => text('[data-mark=db-2]')).toContain('behind her token')
       await expect.poll(() => pixelsBehind('db-2')).toBeGreaterThan(0)
       await expect.poll(() => pixelsBehind('db-1')).toBeLessThanOrEqual(0)
-      await page.locator('[data-policy=tidemark] [data-count=violations][data-verdict=good]').waitFor()
+      await page.locator('[data-side=tidemark] [data-count=violations][data-verdict=good]').waitFor()
+
+      const link = page.getByRole('link', { name: 'Explain her token' })
+      const [dashboard] = await Promise.all([page.context().waitForEvent('page'), link.click()])
+      await expect.poll(() => dashboard.locator('#explanation').innerText()).toContain(`applied ${await text('#token code')}`)
+      await dashboard.close()
 
       await settings({ lagMs: '0' })
       await expect.poll(() => text('[data-mark=db-2]')).toContain('has reached her token')
       await expect.poll(() => pixelsBehind('db-2')).toBeLessThanOrEqual(0)
       await expect.poll(reload).toMatch(/^Replica db-[23] answered her last read, because it had reached her token/)
 
-      await settings({ policy: 'primary' })
+      await page.getByRole('radio', { name: /^The default/ }).check()
       await expect.poll(() => text('#token')).toMatch(/token\s+not used in this mode/)
     })
 
-    test('a post by hand stops the automatic posts, reloads and turns', async () => {
-      const page = await openStopped('any replica')
+    test('a post by hand stops the automatic posts and reloads', async () => {
+      const page = await openStopped()
       // After this automatic post, its reload is pending.
       await page.clock.runFor(400)
-      await page.locator('#profile .missing').waitFor()
+      await profileOf(page, 'any replica').locator('.missing').waitFor()
 
       await postByHand(page, 'By hand')
       await page.clock.runFor(20_000)
       // The author's requests run in order, so any automatic one has ended before this one.
       await postByHand(page, 'Once more')
 
-      expect((await state()).policy).toBe('any replica')
       expect(await scoreOf('any replica')).toMatchObject({ writes: 3, ownReads: 3 })
     })
 
     test('a button sets a low lag, and moves the slider', async () => {
-      const page = await openStopped('commit wait')
+      const page = await openStopped()
       await page.getByRole('button', { name: 'Try 20 ms' }).click()
 
       await expect.poll(() => page.locator('#lag-value').innerText()).toBe('20 ms')
@@ -301,23 +311,20 @@ describe('the page', () => {
       expect((await state()).lagMs).toBe(20)
     })
 
-    test('on a phone, the first screen has the photos and names the policy', async () => {
+    test('on a phone, the first screen has the photos of both sides', async () => {
       const viewport = { width: 390, height: 664 }
       const page = await newPage({ viewport })
       await page.goto(url)
-      await page.getByLabel('Modes take turns').uncheck()
-      await page.getByLabel('Tidemark: sessions').click()
-      await page.getByRole('link', { name: 'Tidemark: sessions' }).waitFor()
-      await page.locator('#profile li').first().waitFor({ state: 'attached' })
+      await profileOf(page, 'latest').locator('li').first().waitFor()
 
-      const bottom = "document.querySelector('#profile li').getBoundingClientRect().bottom + scrollY"
+      const bottom = "document.querySelector('[data-side=latest] [data-profile] li').getBoundingClientRect().bottom"
       expect(await page.evaluate(bottom)).toBeLessThan(viewport.height)
       expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(viewport.width)
     })
   })
 
   test('numbers arrive without being requested', async () => {
-    await settings({ policy: 'primary', reset: '1' })
+    await settings({ reset: '1' })
     const leaving = new AbortController()
     const events = await fetch(`${url}/events`, { signal: leaving.signal })
     expect(events.headers.get('content-type')).toContain('text/event-stream')
@@ -327,25 +334,24 @@ describe('the page', () => {
       while (!pattern.test(seen)) seen += (await reader.read()).value
     }
     await sees(/"name":"primary","writes":0,/)
-    await new Browser(url, NO_SIGNAL).post('/photos', { caption: 'Fourth light' })
-    await sees(/"name":"primary","writes":1,"reads":1,"ownReads":1,"violations":0,"readsByNode":\{"db-1":1,/)
+    await visit(url, 'primary').post('/photos', { caption: 'Fourth light' })
+    await sees(/"name":"primary","writes":1,"reads":1,"ownReads":1,"violations":0,[^{]*"readsByNode":\{"db-1":1,/)
     leaving.abort()
   })
 
   test('the lag can be changed, and the change takes effect', async () => {
-    await settings({ policy: 'any replica', lagMs: '60000' })
+    await settings({ lagMs: '60000' })
     expect((await state()).lagMs).toBe(60_000)
-    const author = new Browser(url, NO_SIGNAL)
+    const author = visit(url, 'any replica')
     expect(await author.post('/photos', { caption: 'Fifth light' })).toContain('Your photo is missing!')
     await settings({ lagMs: String(LAG_MS) })
     await expect.poll(() => author.get('/me'), POLL).toContain('Your photo is here')
   })
 
   test('escapes hostile text, also in the message about a missing photo', async () => {
-    await settings({ policy: 'any replica' })
     const hostile = `</span><script>alert("x")</script><img src=x onerror='y'>&amp;`
     const shown = '&lt;/span&gt;&lt;script&gt;alert(&quot;x&quot;)&lt;/script&gt;&lt;img src=x onerror=&#39;y&#39;&gt;&amp;amp;'
-    const author = new Browser(url, NO_SIGNAL)
+    const author = visit(url, 'any replica')
     const missing = await author.post('/photos', { caption: hostile })
     let profile = missing
     const look = async () => {
@@ -361,21 +367,21 @@ describe('the page', () => {
 
   test('refuses invalid photos, requests from other sites, and unknown paths', async () => {
     const post = (caption: string, headers = {}) =>
-      fetch(`${url}/photos`, { method: 'POST', body: new URLSearchParams({ caption }), redirect: 'manual', headers })
+      fetch(`${url}/latest/photos`, { method: 'POST', body: new URLSearchParams({ caption }), redirect: 'manual', headers })
     const statuses = await Promise.all([
       post(' '),
       post('x'.repeat(81)),
       post('a\0b'),
       post('fine', { 'sec-fetch-site': 'cross-site' }),
-      settings({ policy: 'none' }),
+      fetch(`${url}/replica`, { method: 'POST', body: new URLSearchParams({ node: 'db-9', action: 'kill' }) }),
       settings({ preset: 'none' }),
       settings({ lagMs: '-1' }),
       fetch(`${url}/promote`, { method: 'POST', headers: { 'sec-fetch-site': 'cross-site' } }),
       settings({ lagMs: '1e9' }),
-      settings({ policy: 'primary' }, { 'sec-fetch-site': 'same-site' }),
+      settings({ reset: '1' }, { 'sec-fetch-site': 'same-site' }),
       fetch(`${url}/../etc/passwd`),
       fetch(`${url}/constructor`),
-      fetch(`${url}/photos`),
+      fetch(`${url}/latest/photos`),
       fetch(url, { headers: { cookie: 'tidemark-demo-last-post=%; tidemark-demo-author=1; tidemark.x=y' } }),
     ])
     expect(statuses.map(({ status }) => status)).toEqual([400, 400, 400, 403, 400, 400, 400, 403, 400, 403, 404, 404, 404, 200])
@@ -403,23 +409,21 @@ describe('a failover', () => {
   })
 
   const state = async () => (await (await fetch(`${url}/state`)).json()) as DemoState
-  const settings = (fields: Record<string, string>) =>
-    fetch(`${url}/settings`, { method: 'POST', body: new URLSearchParams(fields) })
   const promote = () => fetch(`${url}/promote`, { method: 'POST' })
   const tidemarkScore = async () => (await state()).scores[2]!
 
   /** Posts once the primary is dead, because a write that is in flight when it dies must fail. */
-  async function expectPostToWait(earlierPromotions: number): Promise<void> {
+  async function expectPostToWait(policy: PolicyName, earlierPromotions: number): Promise<void> {
     const hasDied = ({ down, failover }: DemoState) => down.length > 0 || failover.promotions > earlierPromotions
     await until(async () => hasDied(await state()), 'the primary is dead', POLL.timeout)
 
-    expect(await new Browser(url, NO_SIGNAL).post('/photos', { caption: 'Meanwhile' })).toContain('Your photo is here')
+    expect(await visit(url, policy).post('/photos', { caption: 'Meanwhile' })).toContain('Your photo is here')
   }
 
   /** Posts and looks until told to end, whatever the answers are. */
   function load(): () => Promise<void> {
     let ended = false
-    const author = new Browser(url, NO_SIGNAL)
+    const author = visit(url, 'tidemark')
     const running = (async () => {
       for (let post = 1; !ended; post++) {
         for (const request of [() => author.post('/photos', { caption: `Photo ${post}` }), () => author.get('/me')]) {
@@ -436,14 +440,13 @@ describe('a failover', () => {
   }
 
   test('under load, a post waits for the new primary, and no author misses a photo with Tidemark', async () => {
-    await settings({ policy: 'tidemark' })
     expect(await state()).toMatchObject({ preset: 'token-fence', primary: 'db-1', down: [] })
     const stop = load()
     await expect.poll(async () => (await tidemarkScore()).ownReads, POLL).toBeGreaterThan(3)
     const promoted = promote()
     await expect.poll(async () => (await state()).failover.blocked, POLL).toMatch(/being promoted/)
     expect((await promote()).status).toBe(409)
-    await expectPostToWait(0)
+    await expectPostToWait('tidemark', 0)
     expect((await promoted).status).toBe(200)
     const { story, blocked } = (await state()).failover
     expect(`${story} ${blocked}`).not.toMatch(/coming back.*coming back/)
@@ -461,22 +464,19 @@ describe('a failover', () => {
 
   test('and another, with every policy served by what is left; without a replica the button says why', async () => {
     await expect.poll(async () => (await state()).failover.blocked, POLL).toBeNull()
-    await settings({ policy: 'primary' })
     const promoted = promote()
-    await expectPostToWait(1)
+    await expectPostToWait('primary', 1)
     expect((await promoted).status).toBe(200)
     const { failover, down } = await state()
     expect(failover.promotions).toBe(2)
     for (const policy of POLICY_NAMES) {
-      await settings({ policy })
-      const author = new Browser(url, NO_SIGNAL)
+      const author = visit(url, policy)
       const posted = () => author.post('/photos', { caption: 'After all that' }).catch(String)
       await expect.poll(posted, POLL).toMatch(/After all that/)
     }
     if (down.length < 2) return
     expect(failover.blocked).toMatch(/No replica is left/)
     expect((await promote()).status).toBe(409)
-    expect(await (await fetch(url)).text()).toMatch(/<button[^>]* disabled>Promote a replica<\/button>/)
   })
 })
 
@@ -485,14 +485,13 @@ describe('presets', () => {
     const { demo, url } = await startDemo('--lag', '300')
     const settings = (fields: Record<string, string>) =>
       fetch(`${url}/settings`, { method: 'POST', body: new URLSearchParams(fields) })
-    const author = new Browser(url, NO_SIGNAL)
-    await settings({ policy: 'tidemark' })
+    const author = visit(url, 'tidemark')
     for (const preset of PRESET_NAMES) {
       await author.post('/photos', { caption: `Before ${preset}` })
       const changed = (await (await settings({ preset })).json()) as DemoState
       expect([changed.preset, changed.scores[2]!.reads]).toEqual([preset, 0])
       expect(await author.get('/me')).toMatch(/Your photo is here/)
-      expect(await author.post('/photos', { caption: `With ${preset}` })).toMatch(/Your photo is here/)
+      expect(await author.post('/photos', { caption: `With ${preset}` })).toMatch(/Your photo is (here|saved)/)
       expect(await (await fetch(url)).text()).toMatch(new RegExp(` selected>[A-Z][a-z ]+ \\(${preset}\\)</option>`))
     }
     demo.kill('SIGINT')
@@ -505,8 +504,7 @@ describe('presets', () => {
       demo.kill('SIGINT')
       await once(demo, 'exit')
     })
-    await fetch(`${url}/settings`, { method: 'POST', body: new URLSearchParams({ policy: 'tidemark' }) })
-    const author = new Browser(url, NO_SIGNAL)
+    const author = visit(url, 'tidemark')
     await author.get('/me')
 
     const captions: string[] = []
@@ -536,9 +534,8 @@ test('a photo from an earlier run of the demo does not count as missing', async 
     demo.kill('SIGINT')
     await once(demo, 'exit')
   })
-  await fetch(`${url}/settings`, { method: 'POST', body: new URLSearchParams({ policy: 'tidemark' }) })
 
-  const profile = await fetch(`${url}/me`, { headers: { cookie: cookiesAfterPost().join('; ') } })
+  const profile = await fetch(`${url}/tidemark/me`, { headers: { cookie: cookiesAfterPost().join('; ') } })
 
   expect(await profile.text()).toContain('Your profile, as served by')
 })
@@ -549,7 +546,7 @@ describe('a lost write', () => {
       const scoreboard = new Scoreboard(['tidemark'], ['primary'])
       const store: Store = { write: async () => [], read: async () => ({ rows: [], node: 'primary', mayLack }) }
       const handle = (req: IncomingMessage, res: ServerResponse) =>
-        photoRoutes['GET /me']!(req, res, store, { policy: 'tidemark', scoreboard, primary: () => 'primary' })
+        photoRoutes['GET /me']!(req, res, store, { policy: 'tidemark', table: 'photos', scoreboard, primary: () => 'primary' })
       const server = createServer(handle).listen(0, '127.0.0.1')
       await once(server, 'listening')
       const { port } = server.address() as AddressInfo
@@ -615,9 +612,10 @@ describe('--once', { timeout: ONCE_TIMEOUT_MS }, () => {
     expect([code, stderr]).toEqual([0, ''])
     const { policies, ...rest } = JSON.parse(stdout)
     expect(rest).toEqual({ replicas: 2, lagMs: 1500, preset: 'fastest' })
-    const [any, primary, tidemark, commitWait] = policies
-    expect(policies.map(({ name }: Score) => name)).toEqual(['any replica', 'primary', 'tidemark', 'commit wait'])
-    expect([any.violations > 0, primary.violations, tidemark.violations, commitWait.violations]).toEqual([true, 0, 0, 0])
+    const [any, primary, tidemark, commitWait, latest] = policies
+    expect(policies.map(({ name }: Score) => name)).toEqual(['any replica', 'primary', 'tidemark', 'commit wait', 'latest'])
+    expect(any.violations).toBeGreaterThan(0)
+    expect([primary, tidemark, commitWait, latest].map(({ violations }) => violations)).toEqual([0, 0, 0, 0])
     expect([any.primaryReads, primary.replicaReads]).toEqual([0, 0])
     expect([tidemark.primaryReads > 0, tidemark.replicaReads > 0]).toEqual([true, true])
     for (const { writes, reads, primaryReads, replicaReads, cacheReads, p50Ms, p99Ms, ...others } of policies) {
@@ -637,7 +635,7 @@ describe('--once', { timeout: ONCE_TIMEOUT_MS }, () => {
     expect([code, stderr]).toEqual([0, ''])
     const { preset, policies } = JSON.parse(stdout)
     expect(preset).toBe('write-through-cache')
-    expect(policies.map(({ cacheReads }: { cacheReads: number }) => cacheReads > 0)).toEqual([false, false, true, false])
+    expect(policies.map(({ cacheReads }: { cacheReads: number }) => cacheReads > 0)).toEqual([false, false, true, false, false])
     expect(policies[2].violations).toBe(0)
   })
 
@@ -658,8 +656,8 @@ describe('--once', { timeout: ONCE_TIMEOUT_MS }, () => {
     const followerReadsByNode = { primary: followersOnPrimary, 'replica-1': 50 - followersOnPrimary }
     return { name, violations, ...counts, readsByNode: { primary: 20, 'replica-1': 80 }, followerReadsByNode }
   }
-  const verdict = (any: Score, tidemark: Score, commitWait = score('commit wait', 0, 9)) =>
-    evaluate([any, score('primary', 0), tidemark, commitWait], 'primary').kind
+  const verdict = (any: Score, tidemark: Score, commitWait = score('commit wait', 0, 9), latest = score('latest', 0, 9)) =>
+    evaluate([any, score('primary', 0), tidemark, commitWait, latest], 'primary').kind
 
   test('proves nothing when nothing was missed, and fails when Tidemark missed something or the primary served followers', () => {
     expect(verdict(score('any replica', 7), score('tidemark', 0))).toBe('proved')
@@ -668,8 +666,15 @@ describe('--once', { timeout: ONCE_TIMEOUT_MS }, () => {
     expect(verdict(score('any replica', 0), score('tidemark', 1))).toBe('failed')
     expect(verdict(score('any replica', 7), score('tidemark', 0, 1))).toBe('failed')
     expect(verdict(score('any replica', 7), score('tidemark', 0), score('commit wait', 1))).toBe('failed')
+    expect(verdict(score('any replica', 7), score('tidemark', 0), undefined, score('latest', 1))).toBe('failed')
     // A quorum reads from the freshest server, which may be the primary.
-    const scores = [score('any replica', 7), score('primary', 0), score('tidemark', 0, 1), score('commit wait', 0)]
+    const scores = [
+      score('any replica', 7),
+      score('primary', 0),
+      score('tidemark', 0, 1),
+      score('commit wait', 0),
+      score('latest', 0),
+    ]
     expect(evaluate(scores, 'primary', 'quorum').kind).toBe('proved')
   })
 })

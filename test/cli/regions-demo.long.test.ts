@@ -109,16 +109,17 @@ describe.skipIf(chromiumMissing !== undefined)(`the page in Chromium${title}`, {
     expect(await page.getByLabel('Frankfurt', { exact: true }).isChecked()).toBe(true)
     for (const region of ['eu', 'us', 'ap']) await feed(region).filter({ hasText: 'Seals' }).waitFor()
 
-    await page.getByLabel('Caption').fill('Two seals')
+    await page.getByLabel('Caption').fill('Two seals ')
     await page.keyboard.press('Tab')
     await page.keyboard.press('Tab')
     await page.keyboard.press('Enter')
     for (const region of ['eu', 'us', 'ap']) await feed(region).filter({ hasText: 'Two seals' }).waitFor()
+    await page.locator('[data-region=ap]').getByText('A follower saw her newest photo').waitFor()
     expect([...origins]).toEqual([url])
     expect(wrong).toEqual([])
   })
 
-  test('while replication to a region is stopped, its lag shows and the traveller keeps her photo', async () => {
+  test('while replication to a region is stopped, its lag shows, the traveller keeps her photo, and a dropped edit is reported', async () => {
     await open()
     await page.getByRole('button', { name: 'Stop replication to Singapore' }).click()
     await page.getByRole('status').filter({ hasText: 'Replication to Singapore has stopped' }).waitFor()
@@ -132,6 +133,11 @@ describe.skipIf(chromiumMissing !== undefined)(`the page in Chromium${title}`, {
     const profile = () => page.evaluate(`fetch('/tidemark/me?in=ap').then(response => response.text())`)
     await expect.poll(profile).toMatch(/Your photo is here.*served by <b>(Frankfurt|Virginia)/)
     expect(await feed('ap').innerText()).not.toContain('Calm')
+
+    await page.getByLabel('Caption').fill('Dead calm')
+    await page.getByRole('button', { name: 'Edit last caption' }).click()
+    await verdict('tidemark').filter({ hasText: 'The caption was not changed: your photo had not arrived' }).waitFor()
+    await page.locator('[data-region=ap]').getByText('Her edit was not saved').waitFor()
 
     await page.getByRole('button', { name: 'Resume replication to Singapore' }).click()
     await feed('ap').filter({ hasText: 'Calm' }).waitFor()

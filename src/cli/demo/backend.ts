@@ -1,15 +1,17 @@
 import { randomBytes } from 'node:crypto'
 import type { PresetName } from '../../core/routing/presets.js'
+import { quorum } from '../../core/routing/quorum.js'
 import type { Dashboard } from '../../dashboard/dashboard.js'
-import type { ToolDatabase } from '../../verify/engines/tool-engine.js'
-import { COMMIT_WAIT_CONFIG, commitWaitPolicy } from './commit-wait-policy.js'
+import type { ToolConfig, ToolDatabase } from '../../verify/engines/tool-engine.js'
 import { startDashboard } from './demo-dashboard.js'
 import { type DemoEngine, demoEngine } from './demo-engine.js'
-import { LaggingCluster, type LaggingClusterOptions } from './lagging-cluster.js'
+import type { FailoverState } from './failover.js'
+import { LaggingCluster, type LaggingClusterOptions, type ReplicaAction } from './lagging-cluster.js'
 import { anyReplica, type NamedPool, onlyPrimary, type Policy, type Roles } from './policies.js'
 import { type ServerPositions, serverPositions } from './replication-log.js'
 import type { PolicyName } from './scoreboard.js'
 import { TidemarkPolicy } from './tidemark-policy.js'
+import { COMMIT_WAIT_CONFIG, LATEST_CONFIG, tokenlessPolicy } from './tokenless-policies.js'
 
 export interface BackendOptions extends LaggingClusterOptions {
   /** The first preset of the policy "Tidemark". */
@@ -22,13 +24,28 @@ const SETTINGS = { waitForCatalog: true, failoverWaitMs: 10_000, connectTimeoutM
 
 /**
  * Commit wait needs every writer of a cluster to wait. If the other policies did, their cards would show its write latency, so
- * it has a cluster of its own, with the same lag and the same failovers.
+ * it has a cluster of its own, with the same lag and the same failures.
  */
 type Clusters = readonly [shared: LaggingCluster, ofCommitWait: LaggingCluster]
 
+interface Databases {
+  readonly withSessions: TidemarkPolicy
+  readonly withLatest: ToolDatabase
+  readonly withCommitWait: ToolDatabase
+}
+
+export interface ClusterState {
+  /** The name of the current primary. While there is none, the name of the last primary. */
+  readonly primary: string
+  readonly down: readonly string[]
+  readonly paused: readonly string[]
+  readonly positions: ServerPositions
+  readonly failover: FailoverState
+}
+
 /**
  * The demo's servers, and the policies that it compares. A policy chooses the server for a read: any replica, the primary, or
- * Tidemark's choice with sessions or commit wait.
+ * Tidemark's choice by default, with sessions or with commit wait.
  */
 export class Backend {
   readonly policies: readonly Policy<PolicyName>[]
@@ -36,9 +53,11 @@ export class Backend {
   readonly nodes: readonly string[]
   readonly #clusters: Clusters
   readonly #tidemark: TidemarkPolicy
+  readonly #withLatest: ToolDatabase
   readonly #withCommitWait: ToolDatabase
-  readonly #commitWaitDashboard: Dashboard
+  readonly #tokenlessDashboards: ReadonlyMap<string, Dashboard>
   readonly #pools: readonly NamedPool[]
+  #replicaChanges = 0
 
   /** Starts the servers and the policies. If that fails, it removes everything again. */
   static async start(options: BackendOptions): Promise<Backend> {
@@ -48,35 +67,38 @@ export class Backend {
 
     // All presets share one secret, so authors' tokens stay valid when the preset changes.
     const secret = randomBytes(32).toString('base64url')
-    const withSessions = { ...SETTINGS, nodes: shared.nodes, secret, logger: { warn: onWarning } }
+    const common = { ...SETTINGS, nodes: shared.nodes, secret, logger: { warn: onWarning } }
 
-    let policy: TidemarkPolicy | undefined
+    let withSessions: TidemarkPolicy | undefined
+    let withLatest: ToolDatabase | undefined
     try {
-      policy = await TidemarkPolicy.start(preset, each =>
-        engine.open({ ...withSessions, guarantee: 'read-your-writes', preset: each }),
-      )
+      withSessions = await TidemarkPolicy.start(preset, each => engine.open({ ...common, ...sessionsConfig(each) }))
+      withLatest = await engine.open({ ...SETTINGS, ...LATEST_CONFIG, nodes: shared.nodes })
       const withCommitWait = await engine.open({ ...SETTINGS, ...COMMIT_WAIT_CONFIG, nodes: ofCommitWait.nodes })
-      return new Backend(clusters, policy, withCommitWait, demoEngine(engine.name))
+      return new Backend(clusters, { withSessions, withLatest, withCommitWait }, demoEngine(engine.name))
     } catch (error) {
-      await policy?.close()
+      await Promise.all([withSessions?.close(), withLatest?.close()])
       await Promise.all(clusters.map(cluster => cluster.close()))
       throw error
     }
   }
 
-  private constructor(clusters: Clusters, policy: TidemarkPolicy, withCommitWait: ToolDatabase, engine: DemoEngine) {
+  private constructor(clusters: Clusters, { withSessions, withLatest, withCommitWait }: Databases, engine: DemoEngine) {
     const [{ nodes }] = clusters
     this.#clusters = clusters
-    this.#tidemark = policy
+    this.#tidemark = withSessions
+    this.#withLatest = withLatest
     this.#withCommitWait = withCommitWait
-    this.#commitWaitDashboard = startDashboard(withCommitWait)
+    this.#tokenlessDashboards = new Map([
+      ['latest', startDashboard(withLatest)],
+      ['commit-wait', startDashboard(withCommitWait)],
+    ])
     this.nodes = nodes.map(({ name }) => name)
     this.#pools = nodes.map(({ name, url }) => ({ node: name, pool: engine.openPool(url) }))
 
     const roles = () => this.#roles()
-    this.policies = [anyReplica(roles), onlyPrimary(roles), policy, commitWaitPolicy(withCommitWait)].map(each =>
-      engine.translating(each),
-    )
+    const tokenless = [tokenlessPolicy('commit wait', withCommitWait), tokenlessPolicy('latest', withLatest)]
+    this.policies = [anyReplica(roles), onlyPrimary(roles), withSessions, ...tokenless].map(each => engine.translating(each))
   }
 
   clusterOf(policy: PolicyName): LaggingCluster {
@@ -84,16 +106,15 @@ export class Backend {
     return policy === 'commit wait' ? ofCommitWait : shared
   }
 
-  /** The positions in the cluster that `policy` uses. */
-  positionsOf(policy: PolicyName): ServerPositions {
-    return serverPositions(policy === 'commit wait' ? this.#withCommitWait : this.#tidemark.db)
+  /** The state of the cluster that `policy` uses. */
+  stateOf(policy: PolicyName): ClusterState {
+    const { primary, down, paused, failover } = this.clusterOf(policy)
+    const positions = serverPositions(policy === 'commit wait' ? this.#withCommitWait : this.#tidemark.db)
+    return { primary, down, paused, positions, failover: { ...failover.state, blocked: this.blocked } }
   }
 
   get dashboards(): ReadonlyMap<string, Dashboard> {
-    return new Map([
-      ['sessions', this.#tidemark.dashboard],
-      ['commit-wait', this.#commitWaitDashboard],
-    ])
+    return new Map([['sessions', this.#tidemark.dashboard], ...this.#tokenlessDashboards])
   }
 
   get preset(): PresetName {
@@ -110,6 +131,7 @@ export class Backend {
 
   /** Why no replica can be promoted now. `null`: a promotion is possible. */
   get blocked(): string | null {
+    if (this.#replicaChanges > 0) return 'A replica is changing its state.'
     const [shared, ofCommitWait] = this.#clusters
     return shared.failover.state.blocked ?? ofCommitWait.failover.state.blocked
   }
@@ -117,6 +139,20 @@ export class Backend {
   /** Resolves when the new primaries take writes. Call it only while {@link blocked} is `null`. */
   async promote(onError: (message: string, error: unknown) => void): Promise<void> {
     await Promise.all(this.#clusters.map(({ failover }) => failover.promote(onError)))
+  }
+
+  get isFailingOver(): boolean {
+    return this.#clusters.some(({ failover }) => failover.isUnderWay)
+  }
+
+  /** Changes the replica of this name in both clusters. Do not call it while {@link isFailingOver}. */
+  async changeReplica(name: string, action: ReplicaAction): Promise<void> {
+    this.#replicaChanges++
+    try {
+      await Promise.all(this.#clusters.map(cluster => cluster.changeReplica(name, action)))
+    } finally {
+      this.#replicaChanges--
+    }
   }
 
   /** The replicas' lag, as requested last. */
@@ -128,15 +164,10 @@ export class Backend {
     await Promise.all(this.#clusters.map(cluster => cluster.setLag(ms)))
   }
 
-  /** Resolves when no change of the lag and no failover is in flight. Never rejects. */
-  async settled(): Promise<void> {
-    await Promise.all(this.#clusters.map(cluster => cluster.settled()))
-  }
-
   async close(): Promise<void> {
-    await this.settled()
-    this.#commitWaitDashboard.close()
-    await Promise.all([this.#tidemark.close(), this.#withCommitWait.close()])
+    await Promise.all(this.#clusters.map(cluster => cluster.settled()))
+    for (const dashboard of this.#tokenlessDashboards.values()) dashboard.close()
+    await Promise.all([this.#tidemark.close(), this.#withLatest.close(), this.#withCommitWait.close()])
     await Promise.all(this.#pools.map(({ pool }) => pool.end()))
     await Promise.all(this.#clusters.map(cluster => cluster.close()))
   }
@@ -149,6 +180,12 @@ export class Backend {
       promoted: failover.promoted,
     }
   }
+}
+
+function sessionsConfig(preset: PresetName): Partial<ToolConfig> {
+  const config = { name: 'sessions', guarantee: 'read-your-writes', preset } as const
+  // A post that misses its quorum is committed anyway. The preset would throw, but the page needs the new row to show it.
+  return preset === 'quorum' ? { ...config, writePolicy: quorum('majority', { onTimeout: 'return' }) } : config
 }
 
 /** If either cluster fails to start, the other one is removed. */

@@ -8,34 +8,34 @@ import type { EngineName } from '../../verify/engines/tool-engine.js'
 import type { Policy, RawPool } from './policies.js'
 
 export interface DemoEngine {
-  /** Includes the canary's table, so that the demo does not begin with a migration that its replicas lack. */
-  readonly schema: readonly string[]
+  /** Creates these tables of photos, and the canary's, so that the demo does not begin with a migration that its replicas lack. */
+  schema(tables: readonly string[]): readonly string[]
   openPool(url: string): RawPool
-  /** The application's SQL is PostgreSQL's. Returns it in the engine's own notation. */
-  translate(sql: string): string
-  /** The returned policy translates all of its statements. */
+  /** The application's SQL is PostgreSQL's. The returned policy translates it to the engine's own notation. */
   translating<Name extends string>(policy: Policy<Name>): Policy<Name>
 }
 
-const PHOTOS = [
-  'create index photos_of_author on photos (author, id desc)',
-  `insert into photos (author, caption) values
+const indexAndFill = (table: string): string[] => [
+  `create index ${table}_of_author on ${table} (author, id desc)`,
+  `insert into ${table} (author, caption) values
     ('grace', 'The harbour at seven'), ('linus', 'Fog over the pier'), ('grace', 'Gulls'), ('mary', 'A blue boat'),
     ('linus', 'The tide is out'), ('mary', 'Lighthouse, from below')`,
 ]
-const CONNECT_MS = 5_000
+/** Limits a connection attempt and a query, so that a frozen server holds up no visitor for longer. */
+const TIMEOUT_MS = 5_000
 
 const postgres: DemoEngine = {
-  schema: [
-    'create table photos (id int generated always as identity primary key, author text not null, caption text not null)',
-    ...PHOTOS,
+  schema: tables => [
+    ...tables.flatMap(table => [
+      `create table ${table} (id int generated always as identity primary key, author text not null, caption text not null)`,
+      ...indexAndFill(table),
+    ]),
     postgresCanary(CANARY_DEFAULTS.table).create,
   ],
   openPool(url) {
-    const pool = new (requirePg().Pool)({ connectionString: url, connectionTimeoutMillis: CONNECT_MS })
+    const pool = new (requirePg().Pool)({ connectionString: url, connectionTimeoutMillis: TIMEOUT_MS, query_timeout: TIMEOUT_MS })
     return pool.on('error', () => {}) // The pool replaces a broken idle connection.
   },
-  translate: sql => sql,
   translating: policy => policy,
 }
 
@@ -43,14 +43,18 @@ const postgres: DemoEngine = {
 const forMysql = (sql: string) => sql.replace(/\$\d+/g, '?').replace(/ returning id$/, '')
 
 const mysql: DemoEngine = {
-  schema: [
-    `create table photos (id int auto_increment primary key, author varchar(100) not null, caption text not null)
-       character set utf8mb4 collate utf8mb4_bin`,
-    ...PHOTOS,
+  schema: tables => [
+    ...tables.flatMap(table => [
+      `create table ${table} (id int auto_increment primary key, author varchar(100) not null, caption text not null)
+         character set utf8mb4 collate utf8mb4_bin`,
+      ...indexAndFill(table),
+    ]),
     mysqlCanary(CANARY_DEFAULTS.table).create,
   ],
-  openPool: url => requireMysql().createPool({ uri: url, connectTimeout: CONNECT_MS }).promise(),
-  translate: forMysql,
+  openPool(url) {
+    const pool = requireMysql().createPool({ uri: url, connectTimeout: TIMEOUT_MS }).promise()
+    return { query: (sql, values) => pool.query({ sql, timeout: TIMEOUT_MS }, values), end: () => pool.end() }
+  },
   translating: policy => ({
     name: policy.name,
     listener: handler =>

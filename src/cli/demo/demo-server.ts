@@ -1,30 +1,28 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Backend } from './backend.js'
 import { dashboardHandler } from './demo-dashboard.js'
+import { type DemoState, demoPage } from './demo-page.js'
 import { explainRead } from './explain-read.js'
-import { MAX_LAG_MS } from './lagging-cluster.js'
+import { MAX_LAG_MS, REPLICA_ACTIONS } from './lagging-cluster.js'
 import { LastProfiles } from './last-profiles.js'
 import { pageFile } from './page-file.js'
-import type { DemoState } from './pages.js'
-import { demoPage } from './pages.js'
-import { type PhotoRow, photoRoutes } from './photo-app.js'
-import type { Policy } from './policies.js'
+import { type PhotoAppContext, photoRoutes } from './photo-app.js'
+import { type Policy, pathOf, type Store, tableOf } from './policies.js'
 import { PRESET_NAMES, presetNamed } from './presets.js'
-import { readForm, send, sendHtml, sendText } from './respond.js'
+import { readForm, redirect, send, sendHtml, sendText } from './respond.js'
 import { POLICY_NAMES, type PolicyName, Scoreboard } from './scoreboard.js'
-import { Turns } from './turns.js'
-import { authorOf } from './visitor.js'
-import { type Handler, type ListenOptions, routeOf, WebServer } from './web-server.js'
+import { visitorOf } from './visitor.js'
+import { type Handler, type ListenOptions, WebServer } from './web-server.js'
 
 /**
- * The demo's web server. It serves the photo application, and a page that compares the policies. A policy decides which server
- * answers a read.
+ * The demo's web server. It serves a page that compares the policies, and the photo application under each of them, as in
+ * `GET /any-replica/me`. A policy decides which server answers a read. All policies run at the same time, and a browser keeps
+ * separate cookies for each.
  */
 export class DemoServer {
   readonly scoreboard: Scoreboard<PolicyName>
   readonly #backend: Backend
   readonly #web: WebServer
-  readonly #turns: Turns
 
   /** Rejects if the port is in use or not allowed. */
   static async listen(backend: Backend, { host, port, onError }: ListenOptions): Promise<DemoServer> {
@@ -36,26 +34,22 @@ export class DemoServer {
   private constructor(backend: Backend, onError: ListenOptions['onError']) {
     this.#backend = backend
     this.scoreboard = new Scoreboard(POLICY_NAMES, backend.nodes)
-    this.#turns = new Turns(backend)
 
-    const listeners = new Map(backend.policies.map(policy => [policy.name, this.#photoListener(policy)]))
-    const underCurrentPolicy: Handler = (req, res) => listeners.get(this.#turns.current)!(req, res)
+    const withSessions = backend.policies.find(({ name }) => name === 'tidemark')!
     const routes = new Map<string, Handler>([
-      ['GET /', (req, res) => this.#showPage(req, res)],
+      ['GET /', (_, res) => sendHtml(res, demoPage(this.state))],
       ['GET /app.js', (_, res) => send(res, 200, 'text/javascript', pageFile('replicas.js'))],
+      ['GET /servers.js', (_, res) => send(res, 200, 'text/javascript', pageFile('servers.js'))],
       ['GET /log-line.js', (_, res) => send(res, 200, 'text/javascript', pageFile('log-line.js'))],
       ['GET /log-line.css', (_, res) => send(res, 200, 'text/css', pageFile('log-line.css'))],
+      ['GET /tidemark/token', withSessions.listener(showTokenInDashboard)],
       ['POST /settings', (req, res) => this.#change(req, res)],
-      ['POST /promote', (_, res) => this.#turns.betweenHandovers(() => this.#promote(res))],
-      ['POST /photos', (req, res) => this.#turns.betweenHandovers(() => underCurrentPolicy(req, res))],
+      ['POST /replica', (req, res) => this.#changeReplica(req, res)],
+      ['POST /promote', (_, res) => this.#promote(res)],
+      ...backend.policies.flatMap(policy => this.#photoRoutes(policy)),
     ])
-    this.#web = new WebServer({
-      handlerFor: route =>
-        routes.get(route) ??
-        (Object.hasOwn(photoRoutes, route) ? underCurrentPolicy : dashboardHandler(route, backend.dashboards)),
-      state: () => this.state,
-      onError,
-    })
+    const handlerFor = (route: string) => routes.get(route) ?? dashboardHandler(route, backend.dashboards)
+    this.#web = new WebServer({ handlerFor, state: () => this.state, onError })
   }
 
   get url(): string {
@@ -63,59 +57,43 @@ export class DemoServer {
   }
 
   get state(): DemoState {
-    const { lagMs, preset, nodes, blocked } = this.#backend
-    const policy = this.#turns.current
-    const { primary, down, failover } = this.#backend.clusterOf(policy)
-    const scores = this.scoreboard.scores()
-    const positions = this.#backend.positionsOf(policy)
-    return { policy, lagMs, preset, nodes, primary, down, positions, failover: { ...failover.state, blocked }, scores }
+    const backend = this.#backend
+    const { lagMs, preset, nodes, isFailingOver } = backend
+    const clusters = { ...backend.stateOf('tidemark'), ofCommitWait: backend.stateOf('commit wait') }
+    return { lagMs, preset, nodes, isFailingOver, ...clusters, scores: this.scoreboard.scores() }
   }
 
-  /** Once this resolves, the policy decides which server answers the application's reads. */
-  usePolicy(name: PolicyName): Promise<void> {
-    return this.#turns.passTo(name)
+  close(): Promise<void> {
+    return this.#web.close()
   }
 
-  async close(): Promise<void> {
-    await this.#web.close()
-    await this.#turns.settled()
-  }
-
-  #photoListener(policy: Policy<PolicyName>): Handler {
+  #photoRoutes(policy: Policy<PolicyName>): [string, Handler][] {
     const primary = () => this.#backend.clusterOf(policy.name).primary
-    const lastProfiles = new LastProfiles<PhotoRow>()
-    return policy.listener((req, res, store) =>
-      photoRoutes[routeOf(req)]!(req, res, store, {
-        policy: policy.name,
-        scoreboard: this.scoreboard,
-        primary,
-        lastProfiles,
-        explain: route => explainRead(policy.name, route, primary()),
-      }),
-    )
-  }
+    const context: PhotoAppContext = {
+      policy: policy.name,
+      table: tableOf(policy.name),
+      scoreboard: this.scoreboard,
+      primary,
+      lastProfiles: new LastProfiles(),
+      explain: route => explainRead(policy.name, route, primary()),
+    }
 
-  #showPage(req: IncomingMessage, res: ServerResponse): void {
-    authorOf(req, res)
-    sendHtml(res, demoPage(this.state))
+    return Object.entries(photoRoutes).map(([route, handle]) => [
+      route.replace('/', `/${pathOf(policy.name)}/`),
+      policy.listener((req, res, store) => handle(req, res, store, context)),
+    ])
   }
 
   async #change(req: IncomingMessage, res: ServerResponse): Promise<void> {
     const form = await readForm(req)
     const lag = form.get('lagMs')
     const lagMs = Number(lag ?? 0)
-    const policy = this.#backend.policies.find(({ name }) => name === form.get('policy'))
     const preset = presetNamed(form.get('preset'))
-    const known = (policy !== undefined || !form.has('policy')) && (preset !== undefined || !form.has('preset'))
-    if (!known || lag === '' || !Number.isInteger(lagMs) || lagMs < 0 || lagMs > MAX_LAG_MS) {
-      return sendText(
-        res,
-        400,
-        `Expected policy (${POLICY_NAMES.join(', ')}), preset (${PRESET_NAMES.join(', ')}) or lagMs (0 to ${MAX_LAG_MS}).`,
-      )
+    const isValidLag = lag !== '' && Number.isInteger(lagMs) && lagMs >= 0 && lagMs <= MAX_LAG_MS
+    if (!isValidLag || (preset === undefined && form.has('preset'))) {
+      return sendText(res, 400, `Expected preset (${PRESET_NAMES.join(', ')}) or lagMs (0 to ${MAX_LAG_MS}).`)
     }
 
-    if (policy !== undefined) await this.usePolicy(policy.name)
     if (preset !== undefined && preset !== this.#backend.preset) {
       await this.#backend.usePreset(preset)
       // The old numbers belong to the old preset.
@@ -127,10 +105,29 @@ export class DemoServer {
     this.#web.sendState(res)
   }
 
+  async #changeReplica(req: IncomingMessage, res: ServerResponse): Promise<void> {
+    const form = await readForm(req)
+    const { nodes, isFailingOver } = this.#backend
+    const node = nodes.find(each => each === form.get('node'))
+    const action = REPLICA_ACTIONS.find(each => each === form.get('action'))
+    if (node === undefined || action === undefined) {
+      return sendText(res, 400, `Expected node (${nodes.join(', ')}) and action (${REPLICA_ACTIONS.join(', ')}).`)
+    }
+    if (isFailingOver) return sendText(res, 409, 'A failover is in progress. Retry when it has ended.')
+
+    await this.#backend.changeReplica(node, action)
+    this.#web.sendState(res)
+  }
+
   async #promote(res: ServerResponse): Promise<void> {
     const { blocked } = this.#backend
     if (blocked !== null) return sendText(res, 409, blocked)
     await this.#backend.promote((message, error) => this.#web.logError(message, error))
     this.#web.sendState(res)
   }
+}
+
+async function showTokenInDashboard(req: IncomingMessage, res: ServerResponse, store: Store): Promise<void> {
+  const linked = new URLSearchParams({ token: store.token?.() ?? '', user: visitorOf(req).author ?? '' })
+  redirect(res, `/dashboard/sessions/#${linked}`)
 }

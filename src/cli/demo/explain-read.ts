@@ -23,7 +23,7 @@ function reasonFor(policy: PolicyName, { outcome, token }: ReadRoute, onPrimary:
   if (outcome.possiblyLost) return 'the failover may have lost one of her writes'
   if (outcome.rung.startsWith('quorum')) return 'no server in the majority that responded was further ahead'
 
-  if (policy === 'commit wait') return reasonOf(outcome, 'the last acknowledged commit')
+  if (policy === 'commit wait' || policy === 'latest') return reasonOf(outcome, 'the last acknowledged commit')
   if (token !== undefined) return reasonOf(outcome, `her token (${token.text})`)
   return outcome.reason === undefined ? 'she had no write that it lacked' : PRIMARY_REASONS[outcome.reason]
 }

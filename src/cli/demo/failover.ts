@@ -76,7 +76,7 @@ export class Failover {
     if (this.#step === 'promoting') return 'A replica is being promoted.'
     if (this.#step === 'rejoining') return 'The old primary is coming back as a standby.'
     if (this.standbys.length > 0) return null
-    return 'No replica is left to promote, and the primary serves all reads. Restart the demo for a fresh cluster.'
+    return 'No replica is left to promote, and the primary serves all reads. Restart a replica first.'
   }
 
   /** Kills the primary and promotes a replica. Returns a sentence about this failover, for the demo's page. */

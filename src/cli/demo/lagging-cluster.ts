@@ -1,12 +1,17 @@
-/** A primary with lagging replicas and a table of photos. Its servers have the names that the demo's page shows. */
+/** A primary with lagging replicas, which visitors can pause and kill. Its servers have the names that the demo's page shows. */
 import type { Cluster } from '../../testing/index.js'
 import type { ToolEngine, VerifiedNode } from '../../verify/engines/tool-engine.js'
-import { type DemoEngine, demoEngine } from './demo-engine.js'
+import { demoEngine } from './demo-engine.js'
 import { Failover } from './failover.js'
+import { tableOf } from './policies.js'
+import { POLICY_NAMES } from './scoreboard.js'
 import { serverName } from './server-name.js'
 
 export const MAX_LAG_MS = 60_000
-const PHOTOS_PER_COPY = 500
+
+/** A paused replica receives no more of the log, but still answers queries. A restarted one begins with a fresh copy. */
+export const REPLICA_ACTIONS = ['pause', 'resume', 'kill', 'restart'] as const
+export type ReplicaAction = (typeof REPLICA_ACTIONS)[number]
 
 export interface LaggingClusterOptions {
   readonly engine: ToolEngine
@@ -20,31 +25,33 @@ export class LaggingCluster {
   readonly nodes: readonly VerifiedNode[]
   readonly failover: Failover
   readonly #cluster: Cluster
-  readonly #engine: DemoEngine
+  readonly #paused = new Set<string>()
+  /** Each node's last requested change, which never rejects. A node that does not respond delays only its own changes. */
+  readonly #changes = new Map<string, Promise<unknown>>()
   #lagMs: number
-  #isCatchingUp = false
-  #applyingLag: Promise<void> | undefined
 
   /** If the start fails, it removes the servers again. */
   static async start({ engine, replicas, lagMs, signal }: LaggingClusterOptions): Promise<LaggingCluster> {
     const cluster = await engine.startCluster({ replicas, signal })
     try {
-      for (const sql of demoEngine(engine.name).schema) await cluster.query('primary', sql)
+      for (const sql of demoEngine(engine.name).schema(POLICY_NAMES.map(tableOf))) await cluster.query('primary', sql)
       await cluster.caughtUp()
 
       for (const node of cluster.replicas) await cluster.lag(node, lagMs)
-      return new LaggingCluster(cluster, demoEngine(engine.name), lagMs)
+      return new LaggingCluster(cluster, lagMs)
     } catch (error) {
       await cluster.close()
       throw error
     }
   }
 
-  private constructor(cluster: Cluster, engine: DemoEngine, lagMs: number) {
+  private constructor(cluster: Cluster, lagMs: number) {
     this.#cluster = cluster
-    this.#engine = engine
     this.#lagMs = lagMs
-    this.failover = new Failover(cluster, node => cluster.lag(node, this.#lagMs))
+    this.failover = new Failover(cluster, node => {
+      this.#paused.delete(node)
+      return this.#applyLag()
+    })
     this.nodes = cluster.nodes.map(node => ({ url: cluster.url(node), name: serverName(cluster, node) }))
   }
 
@@ -56,6 +63,11 @@ export class LaggingCluster {
   /** The running replicas. */
   get replicas(): string[] {
     return this.failover.standbys.map(node => serverName(this.#cluster, node))
+  }
+
+  /** The running replicas that receive no log. */
+  get paused(): string[] {
+    return this.failover.standbys.filter(node => this.#paused.has(node)).map(node => serverName(this.#cluster, node))
   }
 
   /** The stopped nodes. */
@@ -70,75 +82,62 @@ export class LaggingCluster {
   }
 
   /** Makes the replicas lag by `ms`. If several calls overlap, the last one wins. */
-  setLag(ms: number): Promise<void> {
+  async setLag(ms: number): Promise<void> {
     this.#lagMs = ms
-    this.#applyingLag ??= this.#applyLag().finally(() => {
-      this.#applyingLag = undefined
-    })
-    return this.#applyingLag
-  }
-
-  /**
-   * Appends the photos that only `source` has. Only one cluster takes posts at a time, so this one's photos are the first ones of
-   * `source`. They are matched by their number, because a failover makes the clusters' ids differ.
-   */
-  async copyPhotosFrom(source: LaggingCluster): Promise<void> {
-    for (;;) {
-      const [own] = await this.#onPrimary<{ photos: unknown }>('select count(*) as photos from photos')
-      const missing = await source.#onPrimary<{ author: string; caption: string }>(
-        `select author, caption from photos order by id limit ${PHOTOS_PER_COPY} offset ${Number(own!.photos)}`,
-      )
-      if (missing.length === 0) return
-
-      const rows = missing.map((_, row) => `($${2 * row + 1}, $${2 * row + 2})`)
-      const values = missing.flatMap(({ author, caption }) => [author, caption])
-      await this.#onPrimary(`insert into photos (author, caption) values ${rows.join(', ')}`, values)
-      if (missing.length < PHOTOS_PER_COPY) return
-    }
-  }
-
-  /** Lets the replicas apply all commits so far at once, and then makes them lag again. Calls must not overlap. */
-  async catchUp(): Promise<void> {
-    this.#isCatchingUp = true
-    try {
-      await this.setLag(this.#lagMs)
-      await this.#cluster.caughtUp()
-    } finally {
-      this.#isCatchingUp = false
-      await this.setLag(this.#lagMs)
-    }
-  }
-
-  /** Resolves when no change of the lag and no failover is in flight. Never rejects. */
-  async settled(): Promise<void> {
-    await this.#applyingLag?.catch(() => {})
     await this.failover.ended
+    try {
+      await this.#applyLag()
+    } catch (error) {
+      // A replica that is just being promoted refuses the setting. The failover ends by applying the lag again.
+      if (!this.failover.isUnderWay) throw error
+    }
+  }
+
+  /** Does nothing to the primary, or to a replica in a state for which `action` makes no sense. Do not call it in a failover. */
+  async changeReplica(name: string, action: ReplicaAction): Promise<void> {
+    const node = this.#cluster.nodes.find(each => serverName(this.#cluster, each) === name)
+    if (node !== undefined && node !== this.#cluster.primary) await this.#inOrder(node, () => this.#change(node, action))
+  }
+
+  /** Resolves when no change of a replica and no failover is in flight. Never rejects. */
+  async settled(): Promise<void> {
+    await this.failover.ended
+    await Promise.all(this.#changes.values())
   }
 
   close(): Promise<void> {
     return this.#cluster.close()
   }
 
-  #onPrimary<Row extends object>(sql: string, values?: readonly unknown[]): Promise<Row[]> {
-    return this.#cluster.query<Row>(this.#cluster.primary, this.#engine.translate(sql), values)
-  }
+  async #change(node: string, action: ReplicaAction): Promise<void> {
+    const cluster = this.#cluster
+    const needsRunning = action !== 'restart'
+    if (cluster.isRunning(node) !== needsRunning) return
 
-  get #wantedLagMs(): number {
-    return this.#isCatchingUp ? 0 : this.#lagMs
+    if (action === 'pause') await cluster.pauseReceiver(node)
+    else if (action === 'resume') await cluster.resumeReceiver(node)
+    else if (action === 'kill') await cluster.kill(node)
+    else {
+      // With its old data, it could be ahead of a replica that was promoted meanwhile, and so be unable to follow it.
+      await cluster.rejoin(node)
+      await cluster.lag(node, this.#lagMs)
+    }
+
+    if (action === 'pause') this.#paused.add(node)
+    else this.#paused.delete(node)
   }
 
   async #applyLag(): Promise<void> {
-    let applied: number
-    do {
-      await this.failover.ended
-      applied = this.#wantedLagMs
-      try {
-        await Promise.all(this.failover.standbys.map(node => this.#cluster.lag(node, applied)))
-      } catch (error) {
-        // A replica that is just being promoted refuses the setting. Then the loop sets it again on the others.
-        if (!this.failover.isUnderWay) throw error
-        applied = Number.NaN
-      }
-    } while (applied !== this.#wantedLagMs)
+    const applyTo = async (node: string): Promise<void> => {
+      if (this.failover.standbys.includes(node)) await this.#cluster.lag(node, this.#lagMs)
+    }
+    await Promise.all(this.#cluster.nodes.map(node => this.#inOrder(node, () => applyTo(node))))
+  }
+
+  #inOrder(node: string, change: () => Promise<void>): Promise<void> {
+    const changed = Promise.resolve(this.#changes.get(node)).then(change)
+    const ended = changed.catch(() => {})
+    this.#changes.set(node, ended)
+    return changed
   }
 }

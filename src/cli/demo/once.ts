@@ -7,6 +7,7 @@ import type { PresetName } from '../../core/routing/presets.js'
 import { Browser, UnavailableError } from './browser.js'
 import type { DemoVerdict, OnceOptions } from './demo.js'
 import type { DemoServer } from './demo-server.js'
+import { pathOf } from './policies.js'
 import { DEFAULT_PRESET } from './presets.js'
 import { POLICY_NAMES, type PolicyName, type Score } from './scoreboard.js'
 
@@ -24,12 +25,11 @@ const MAX_BACK_OFF_MS = 1_000
 
 /**
  * Simulates authors and followers: first with reads from any replica, then from the primary, then through Tidemark with
- * sessions and with commit wait. Rejects when `options.signal` aborts.
+ * sessions, with commit wait and by default. Rejects when `options.signal` aborts.
  */
 export async function runScenario(server: DemoServer, options: OnceOptions): Promise<void> {
   for (const policy of POLICY_NAMES) {
-    await server.usePolicy(policy)
-    await runPolicy(server.url, policy, server.state.lagMs, options)
+    await runPolicy(`${server.url}/${pathOf(policy)}`, policy, server.state.lagMs, options)
   }
 }
 
@@ -86,8 +86,9 @@ export async function persistently(request: () => Promise<string>, deadline: num
 
 /** Judges a run by its counts. `proved`: authors missed own writes with any replica, and missed none with Tidemark. */
 export function evaluate(scores: readonly Score[], primary: string, preset: PresetName = DEFAULT_PRESET): DemoVerdict {
-  const [anyReplica, , tidemark, commitWait] = scores as [Score, Score, Score, Score]
-  for (const [title, { violations }] of Object.entries({ Tidemark: tidemark, 'Commit wait': commitWait })) {
+  const [anyReplica, , tidemark, commitWait, latest] = scores as [Score, Score, Score, Score, Score]
+  const guaranteed = { Sessions: tidemark, 'Commit wait': commitWait, 'The default': latest }
+  for (const [title, { violations }] of Object.entries(guaranteed)) {
     if (violations === 0) continue
     return { kind: 'failed', text: `${title}: ${violations} reads missed the author’s own write. That must never happen.` }
   }
@@ -106,7 +107,7 @@ export function evaluate(scores: readonly Score[], primary: string, preset: Pres
     return { kind: 'inconclusive', text }
   }
 
-  const text = `With any replica ${anyReplica.violations} of ${anyReplica.ownReads} own reads missed the author’s write; with Tidemark none of ${tidemark.ownReads}, and replicas served ${percentage(tidemark, primary)} of all reads.`
+  const text = `With any replica ${anyReplica.violations} of ${anyReplica.ownReads} own reads missed the author’s write; with Tidemark none. Replicas served ${percentage(latest, primary)} of all reads by default, and ${percentage(tidemark, primary)} with sessions.`
   return { kind: 'proved', text }
 }
 

@@ -1,6 +1,5 @@
 import { NotReadyError } from '../../core/routing/degrade.js'
 import { NotServedError } from '../../core/routing/not-served-error.js'
-import { NotAppliedError } from '../../core/routing/write-policy.js'
 import * as mysql from '../../engines/mysql/driver/driver-errors.js'
 import { isDriverTimeout, rerouteReasonOf } from '../../engines/postgres/driver/driver-errors.js'
 import { NoPrimaryError } from '../../engines/postgres/index.js'
@@ -11,10 +10,9 @@ import { NoPrimaryError } from '../../engines/postgres/index.js'
  */
 export function outageOf(error: unknown): string | undefined {
   if (error instanceof NoPrimaryError) return 'there is no primary at the moment'
-  if (error instanceof NotAppliedError) return 'the write is stored, but too few servers had it in time'
   if (error instanceof NotReadyError || error instanceof NotServedError) return 'no server that has your photos can be reached'
   // `true`: judge the error like a standby's. A pool may still have a connection to a node that has changed its role.
   if ((rerouteReasonOf(error, true) ?? mysql.rerouteReasonOf(error, true)) !== undefined) return 'the chosen server is down'
-  if (isDriverTimeout(error)) return 'the chosen server does not respond'
+  if (isDriverTimeout(error) || mysql.isDriverTimeout(error)) return 'the chosen server does not respond'
   return undefined
 }

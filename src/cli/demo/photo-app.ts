@@ -5,12 +5,13 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Html } from './html.js'
 import type { LastProfiles } from './last-profiles.js'
+import { type NoticeName, noticeOf, withNotice } from './notices.js'
 import { outageOf } from './outage.js'
 import { failurePage, feedPage, type LossTexts, type Photo, profilePage, type Shown } from './pages.js'
 import type { ReadRoute, ServedRows, Store } from './policies.js'
-import { readForm, redirect, sendHtml, sendText, sendUnavailable } from './respond.js'
+import { readForm, redirect, sendHtml, sendUnavailable } from './respond.js'
 import type { Scoreboard } from './scoreboard.js'
-import { authorOf, type LastPost, MAX_CAPTION_LENGTH, rememberPost, visitorOf } from './visitor.js'
+import { authorOf, isSecondDevice, type LastPost, MAX_CAPTION_LENGTH, rememberPost, visitorOf } from './visitor.js'
 
 /** Photos on a page. */
 const PAGE_SIZE = 12
@@ -29,8 +30,8 @@ export interface PhotoAppContext {
   readonly scoreboard: Scoreboard
   /** Returns the primary, which can change during a read. `undefined`: each of several regions has its own. */
   readonly primary: (() => string) | undefined
-  /** The table of photos. Default: `photos`. */
-  readonly table?: string
+  /** The table of photos. */
+  readonly table: string
   /** Whether a node is in the reader's region. Default: all are. */
   readonly isLocal?: (node: string) => boolean
   /** The URL of the visitor's own profile. The browser goes there after a post. Default: `me`. */
@@ -57,7 +58,7 @@ async function postPhoto(req: IncomingMessage, res: ServerResponse, store: Store
   const caption = await captionOf(req, res)
   if (caption === undefined) return
   const author = authorOf(req, res)
-  const sql = `insert into ${context.table ?? 'photos'} (author, caption) values ($1, $2) returning id`
+  const sql = `insert into ${context.table} (author, caption) values ($1, $2) returning id`
   const startedAt = performance.now()
   const written = await answered(() => store.write<{ id: number }>(sql, [author, caption]), 'Your post failed', res, context)
   if (written === undefined) return
@@ -65,8 +66,13 @@ async function postPhoto(req: IncomingMessage, res: ServerResponse, store: Store
 
   const { id } = written[0]!
   cacheProfile(req, { id, author, caption }, store, context)
-  rememberPost(res, { policy, id, caption, reportedLost: false })
-  redirect(res, context.profile ?? 'me')
+  rememberPost(res, { primary: context.primary?.() ?? null, id, caption, reportedLost: false })
+  redirect(res, withNotice(context.profile ?? 'me', noticeFor(store.unmetWritePolicy?.())))
+}
+
+function noticeFor(unmetWritePolicy: string | undefined): NoticeName | undefined {
+  if (unmetWritePolicy?.startsWith('quorum')) return 'no-quorum'
+  return unmetWritePolicy === 'appliedOn(all)' ? 'not-everywhere' : undefined
 }
 
 /** Puts the author's next profile into the session cache, unless the last one that she saw lacks her previous post. */
@@ -85,15 +91,18 @@ export async function captionOf(req: IncomingMessage, res: ServerResponse): Prom
   const caption = (await readForm(req)).get('caption')?.trim() ?? ''
   // `length` counts UTF-16 units, like the browser's `maxlength`. PostgreSQL cannot store a null character.
   if (caption !== '' && caption.length <= MAX_CAPTION_LENGTH && !caption.includes('\0')) return caption
-  sendText(res, 400, `A caption has 1 to ${MAX_CAPTION_LENGTH} characters.`)
+  sendHtml(res, failurePage('Nothing was saved', `a caption needs 1 to ${MAX_CAPTION_LENGTH} characters besides spaces`), 400)
   return undefined
 }
 
 async function showProfile(req: IncomingMessage, res: ServerResponse, store: Store, context: PhotoAppContext) {
   const author = authorOf(req, res)
-  const sql = `select id, author, caption from ${context.table ?? 'photos'} where author = $1 order by id desc limit $2`
+  const sql = `select id, author, caption from ${context.table} where author = $1 order by id desc limit $2`
 
   async function read() {
+    // The cache is left out, so that the second device shows what the guarantee alone promises.
+    if (isSecondDevice(req)) return store.read<PhotoRow>(sql, [author, PAGE_SIZE])
+
     const primary = context.primary?.()
     const served = await store.read<PhotoRow>(sql, [author, PAGE_SIZE], PROFILE_KEY)
     context.lastProfiles?.remember(author, served.rows, primary)
@@ -103,7 +112,7 @@ async function showProfile(req: IncomingMessage, res: ServerResponse, store: Sto
 }
 
 async function showFeed(req: IncomingMessage, res: ServerResponse, store: Store, context: PhotoAppContext) {
-  const sql = `select id, author, caption from ${context.table ?? 'photos'} order by id desc limit $1`
+  const sql = `select id, author, caption from ${context.table} order by id desc limit $1`
   await show(req, res, context, () => store.read<PhotoRow>(sql, [PAGE_SIZE]), feedPage)
 }
 
@@ -115,8 +124,7 @@ async function show(
   page: (shown: Shown) => Html,
 ) {
   const { policy, scoreboard, primary, isLocal = () => true, lossTexts = LOST_IN_FAILOVER } = context
-  const { author, lastPost } = visitorOf(req)
-  const own = lastPost?.policy === policy ? lastPost : undefined
+  const { author, lastPost: own } = visitorOf(req)
   const startedAt = performance.now()
   const answer = await answered(read, 'This read failed', res, context)
   if (answer === undefined) return
@@ -131,8 +139,23 @@ async function show(
   const missed = missing !== undefined && !lost
   const hasPosted = own !== undefined
   const served = { node, onPrimary, elapsedMs }
-  scoreboard.read(policy, { ...served, byAuthor: hasPosted, missed, lossReported: mayLack, isLocal: isLocal(node) })
-  sendHtml(res, page({ photos: rows, missing, lost, lossTexts, hasPosted, token, why: context.explain?.(answer), ...served }))
+  const reader = { byAuthor: hasPosted, onSecondDevice: isSecondDevice(req) }
+  scoreboard.read(policy, { ...served, ...reader, missed, lossReported: mayLack, isLocal: isLocal(node) })
+
+  const texts = {
+    lossTexts,
+    notice: noticeOf(req),
+    why: context.explain?.(answer),
+    whyMissing: explainMiss(req, node, context),
+  }
+  sendHtml(res, page({ photos: rows, missing, lost, hasPosted, token, ...texts, ...served }))
+}
+
+/** Why `node` may lack the visitor's last photo. */
+function explainMiss(req: IncomingMessage, node: string, { policy, primary }: PhotoAppContext): string {
+  if (primary !== undefined && visitorOf(req).lastPost?.primary !== primary()) return 'The failover may have lost it.'
+  if (policy === 'tidemark' && isSecondDevice(req)) return 'This device lacks her token. A token store would share it.'
+  return `${node} has not applied it yet.`
 }
 
 /**

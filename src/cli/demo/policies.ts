@@ -1,7 +1,7 @@
 /**
  * A policy decides which server answers a read. All policies have one interface, so the photo application's code is
  * the same under each. This file has two policies: any replica, and always the primary. `tidemark-policy.ts` and
- * `commit-wait-policy.ts` have the others.
+ * `tokenless-policies.ts` have the others.
  */
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http'
 import type { Outcome } from '../../core/events/outcome.js'
@@ -18,6 +18,20 @@ export interface Store {
   read<R extends object>(sql: string, values: readonly unknown[], cache?: string): Promise<ServedRows<R>>
   /** After a write, stores the rows that a read with this `cache` key would return. Absent if the policy has no cache. */
   put?(cache: string, rows: readonly object[]): void
+  /** The name of the write policy that this request's write did not meet in time, if any. The write is committed anyway. */
+  unmetWritePolicy?(): string | undefined
+  /** The reader's token. Absent without Tidemark. */
+  token?(): string
+}
+
+/** The first segment of a policy's URLs. */
+export function pathOf(policy: string): string {
+  return policy.replace(' ', '-')
+}
+
+/** Each policy has a table of photos of its own, so all can run at once and none profits from the writes of another. */
+export function tableOf(policy: string): string {
+  return `photos_${policy.replace(/\W/, '_')}`
 }
 
 /** Where a read ran. Only a read through Tidemark has an outcome and a token. */
@@ -77,7 +91,7 @@ export function onlyPrimary(roles: () => Roles): Policy<PolicyName> {
 
 /**
  * Creates a policy without Tidemark: `choose` picks the server for each read. Like Tidemark, it waits out a promotion.
- * Otherwise the outage would count against whichever policy has its turn.
+ * Otherwise the outage would count against the policies without Tidemark.
  */
 export function plain<Name extends string>(name: Name, roles: () => Roles, choose: (roles: Roles) => NamedPool): Policy<Name> {
   async function serverFor(pick: (roles: Roles) => NamedPool): Promise<NamedPool> {

@@ -28,8 +28,7 @@ export function presetMenu(current: PresetName): PresetName[] {
 export const ABOUT_PRESET: Readonly<Record<PresetName, string>> = {
   'leader-reads': 'After a post, its author reads from the primary until every replica has the post.',
   'token-fence': 'Reads wait up to a second for a replica that has the author’s posts; then the primary serves.',
-  quorum:
-    'A post succeeds when a majority of the servers has it, and reads query a majority. If replicas lag by a second, posts fail.',
+  quorum: 'A post waits up to a second until a majority of the servers has it, and reads query a majority.',
   'write-through-cache': 'After a post, the author’s profile comes from memory (green), until a replica has the post.',
   'fence-on-write':
     'A post returns when every server has it, or after a second. While a server is down, each post takes a second.',

@@ -20,7 +20,7 @@ export async function runProxyDemo(options: ProxyDemoOptions, terminal: Terminal
   const { replicas, lagMs, host, port, signal, onWarning } = options
   const cluster = await startCluster({ replicas, signal })
   try {
-    for (const sql of demoEngine('postgres').schema) await cluster.query('primary', sql)
+    for (const sql of demoEngine('postgres').schema(['photos'])) await cluster.query('primary', sql)
     await cluster.caughtUp()
     for (const node of cluster.replicas) await cluster.lag(node, lagMs)
     const nodes = cluster.nodes.map(node => cluster.url(node))

@@ -55,7 +55,11 @@ export class ReplicasDemo implements Demo {
     const { primary } = this.#backend.clusterOf('tidemark')
     return {
       json: { replicas: nodes.length - 1, lagMs, preset, policies: scores.map(report) },
-      table: paint => [`${this.about} Tidemark’s pattern: ${presetTitle(preset)}.`, '', ...scoreTable(scores, paint)],
+      table: paint => [
+        `${this.about} The policy “latest” is Tidemark’s default, and “tidemark” is sessions: ${presetTitle(preset)}.`,
+        '',
+        ...scoreTable(scores, paint),
+      ],
       verdict: evaluate(scores, primary, preset),
     }
   }

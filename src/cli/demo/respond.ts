@@ -15,8 +15,8 @@ export function send(res: ServerResponse, status: number, type: string, body: st
   res.writeHead(status, { ...SECURITY_HEADERS, 'Content-Type': `${type}; charset=utf-8` }).end(body)
 }
 
-export function sendHtml(res: ServerResponse, page: Html): void {
-  send(res, 200, 'text/html', page.text)
+export function sendHtml(res: ServerResponse, page: Html, status = 200): void {
+  send(res, status, 'text/html', page.text)
 }
 
 /** Answers 503: the cluster cannot serve the request now. */
@@ -37,6 +37,11 @@ export function redirect(res: ServerResponse, location: string): void {
 /** Begins a stream of server-sent events. */
 export function sendEventStream(res: ServerResponse): void {
   res.writeHead(200, { ...SECURITY_HEADERS, 'Content-Type': 'text/event-stream' })
+}
+
+/** The parameters in the request's URL. */
+export function queryOf({ url = '' }: IncomingMessage): URLSearchParams {
+  return new URLSearchParams(/\?(.*)/.exec(url)?.[1])
 }
 
 /** Reads the fields of a submitted form. Rejects if the request's body is larger than any form of this application. */

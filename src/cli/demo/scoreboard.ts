@@ -1,5 +1,5 @@
 /** The policies' names, in JSON and in forms. Scripts read the JSON by position, so add a new one at the end. */
-export const POLICY_NAMES = ['any replica', 'primary', 'tidemark', 'commit wait'] as const
+export const POLICY_NAMES = ['any replica', 'primary', 'tidemark', 'commit wait', 'latest'] as const
 export type PolicyName = (typeof POLICY_NAMES)[number]
 
 /** One read, with everything that is counted. */
@@ -14,6 +14,8 @@ export interface ReadSample {
    * Whether the read missed the reader's own newest photo. A photo that Tidemark has reported as possibly lost does not count.
    */
   readonly missed: boolean
+  /** Whether an author read on her second device. Only some policies promise that it shows her photo, so it is counted apart. */
+  readonly onSecondDevice: boolean
   /** Whether Tidemark reported with this read that a write of the reader may be lost. */
   readonly lossReported: boolean
   /** Whether the node is in the reader's region. */
@@ -27,6 +29,9 @@ export interface Score<Name extends string = string> {
   /** Reads by authors who have already posted. Only these reads can miss the reader's own photo. */
   readonly ownReads: number
   readonly violations: number
+  /** Reads on an author's second device, and how many of them missed her photo. They are no part of `ownReads` and `violations`. */
+  readonly secondDeviceReads: number
+  readonly secondDeviceMisses: number
   readonly readsByNode: Readonly<Record<string, number>>
   /** Reads of people who have not posted, by node. */
   readonly followerReadsByNode: Readonly<Record<string, number>>
@@ -80,18 +85,21 @@ export class Scoreboard<Name extends string = string> {
   }
 
   read(policy: Name, sample: ReadSample): void {
-    const { node, onPrimary, elapsedMs, byAuthor, missed, lossReported, isLocal } = sample
+    const { node, onPrimary, elapsedMs, byAuthor, missed, onSecondDevice, lossReported, isLocal } = sample
     const tally = this.#tallies.get(policy)!
     tally.latencies[tally.reads % LATENCIES] = elapsedMs
     tally.reads++
     tally.byNode[node] = (tally.byNode[node] ?? 0) + 1
     if (!byAuthor) tally.byNodeForFollowers[node] = (tally.byNodeForFollowers[node] ?? 0) + 1
-    if (byAuthor) {
+    else if (onSecondDevice) {
+      tally.secondDeviceReads++
+      if (missed) tally.secondDeviceMisses++
+    } else {
       tally.ownLatencies[tally.ownReads % LATENCIES] = elapsedMs
       tally.ownReads++
+      if (missed) tally.violations++
     }
 
-    if (missed) tally.violations++
     if (lossReported) tally.lostWritesReported++
     if (onPrimary) tally.primaryReads++
     if (isLocal) tally.localReads++
@@ -109,6 +117,8 @@ export class Scoreboard<Name extends string = string> {
       reads: tally.reads,
       ownReads: tally.ownReads,
       violations: tally.violations,
+      secondDeviceReads: tally.secondDeviceReads,
+      secondDeviceMisses: tally.secondDeviceMisses,
       readsByNode: { ...tally.byNode },
       followerReadsByNode: { ...tally.byNodeForFollowers },
       localReads: tally.localReads,
@@ -133,6 +143,8 @@ class Tally {
   reads = 0
   ownReads = 0
   violations = 0
+  secondDeviceReads = 0
+  secondDeviceMisses = 0
   lostWritesReported = 0
   failedRequests = 0
   primaryReads = 0

@@ -6,11 +6,11 @@ import type { RequestListener } from 'node:http'
 import type { PresetName } from '../../core/routing/presets.js'
 import type { Dashboard } from '../../dashboard/dashboard.js'
 import { readYourWrites, sessionOf } from '../../http/node.js'
-import type { ToolDatabase } from '../../verify/engines/tool-engine.js'
+import type { ToolDatabase, ToolSession } from '../../verify/engines/tool-engine.js'
 import { startDashboard } from './demo-dashboard.js'
-import { type Policy, rowsIn, type StoreHandler } from './policies.js'
+import { type Policy, rowsIn, type Store, type StoreHandler } from './policies.js'
 import { tokenPosition } from './replication-log.js'
-import { visitorOf } from './visitor.js'
+import { isSecondDevice, visitorOf } from './visitor.js'
 
 export type OpenPreset = (preset: PresetName) => Promise<ToolDatabase>
 
@@ -74,21 +74,29 @@ export class TidemarkPolicy implements Policy {
  */
 export function throughTidemark(db: ToolDatabase, cookieName = 'tidemark'): (handler: StoreHandler) => RequestListener {
   // With `user`, a token and the values in the session cache belong to one author only.
-  const middleware = readYourWrites(db, { user: req => visitorOf(req).author, cookie: { name: cookieName } })
-  return handler =>
-    middleware((req, res) => {
-      const session = sessionOf(db, req)
-      return handler(req, res, {
-        write: async (sql, values) => rowsIn(await session.query(sql, [...values])),
-        read: async (sql, values, cache) => {
-          const result = await session.query(sql, [...values], cache === undefined ? {} : { cache })
-          const outcome = session.lastOutcome!
-          const mayLack = outcome.possiblyLost || outcome.fallback === 'other-region'
-          return { rows: rowsIn(result), node: outcome.node, mayLack, outcome, token: tokenPosition(db, session) }
-        },
-        put: (cache, rows) => session.put(cache, rows),
-      })
-    })
+  const withCookie = (name: string) => readYourWrites(db, { user: req => visitorOf(req).author, cookie: { name } })
+  // One browser plays both of the author's devices. With cookies of its own, the second never sees the token of the first.
+  const [onFirstDevice, onSecondDevice] = [withCookie(cookieName), withCookie(`second-device-${cookieName}`)]
+
+  return handler => {
+    const handle: RequestListener = (req, res) => handler(req, res, storeOf(db, sessionOf(db, req)))
+    return (req, res) => (isSecondDevice(req) ? onSecondDevice : onFirstDevice)(handle)(req, res)
+  }
+}
+
+function storeOf(db: ToolDatabase, session: ToolSession): Store {
+  return {
+    write: async (sql, values) => rowsIn(await session.query(sql, [...values])),
+    read: async (sql, values, cache) => {
+      const result = await session.query(sql, [...values], cache === undefined ? {} : { cache })
+      const outcome = session.lastOutcome!
+      const mayLack = outcome.possiblyLost || outcome.fallback === 'other-region'
+      return { rows: rowsIn(result), node: outcome.node, mayLack, outcome, token: tokenPosition(db, session) }
+    },
+    put: (cache, rows) => session.put(cache, rows),
+    unmetWritePolicy: () => (session.lastWrite?.acknowledged === false ? session.lastWrite.policy : undefined),
+    token: () => session.token(),
+  }
 }
 
 class OpenedPreset {

@@ -6,21 +6,22 @@
  */
 import { randomBytes } from 'node:crypto'
 import type { IncomingMessage, ServerResponse } from 'node:http'
+import { queryOf } from './respond.js'
 
 export const MAX_CAPTION_LENGTH = 80
 const AUTHOR_COOKIE = 'tidemark-demo-author'
 const LAST_POST_COOKIE = 'tidemark-demo-last-post'
 /**
  * The attributes of both cookies. Without a path, a browser sends a cookie only to URLs in the same folder. So each
- * policy of the demo with three regions has cookies of its own.
+ * policy has cookies of its own.
  */
 const ATTRIBUTES = 'HttpOnly; SameSite=Lax'
 /** Begins both cookies' values. A browser keeps the cookies of earlier runs, whose photos would count as missing. */
 const RUN_PREFIX = `${randomBytes(4).toString('hex')}.`
 
 export interface LastPost {
-  /** The policy (way to choose a server) under which the visitor posted. Only reads under it have to show the photo. */
-  readonly policy: string
+  /** The server that took the post. `null`: each of several regions has its own. */
+  readonly primary: string | null
   readonly id: number
   readonly caption: string
   /** Whether the photo was missing and the author got a report that it may be lost. */
@@ -47,6 +48,11 @@ export function visitorOf(req: IncomingMessage): Visitor {
   }
 }
 
+/** Whether the request stands for one from another device of the same visitor. */
+export function isSecondDevice(req: IncomingMessage): boolean {
+  return queryOf(req).get('device') === 'second'
+}
+
 /** Returns the id under which the visitor posts photos. A new visitor gets a cookie with a new id. */
 export function authorOf(req: IncomingMessage, res: ServerResponse): string {
   const { author } = visitorOf(req)
@@ -56,8 +62,8 @@ export function authorOf(req: IncomingMessage, res: ServerResponse): string {
   return fresh
 }
 
-export function rememberPost(res: ServerResponse, { policy, id, caption, reportedLost }: LastPost): void {
-  const value = encodeURIComponent(JSON.stringify([policy, id, caption, reportedLost]))
+export function rememberPost(res: ServerResponse, { primary, id, caption, reportedLost }: LastPost): void {
+  const value = encodeURIComponent(JSON.stringify([primary, id, caption, reportedLost]))
   res.appendHeader('Set-Cookie', `${LAST_POST_COOKIE}=${RUN_PREFIX}${value}; ${ATTRIBUTES}`)
 }
 
@@ -66,9 +72,14 @@ export function rememberPost(res: ServerResponse, { policy, id, caption, reporte
  */
 function readLastPost(value: string | undefined): LastPost | undefined {
   try {
-    const [policy, id, caption, reportedLost] = JSON.parse(decodeURIComponent(value ?? '')) as unknown[]
-    if (typeof policy !== 'string' || !Number.isSafeInteger(id) || typeof caption !== 'string') return undefined
-    return { policy, id: id as number, caption: caption.slice(0, MAX_CAPTION_LENGTH), reportedLost: reportedLost === true }
+    const [primary, id, caption, reportedLost] = JSON.parse(decodeURIComponent(value ?? '')) as unknown[]
+    if (!Number.isSafeInteger(id) || typeof caption !== 'string') return undefined
+    return {
+      primary: typeof primary === 'string' ? primary : null,
+      id: id as number,
+      caption: caption.slice(0, MAX_CAPTION_LENGTH),
+      reportedLost: reportedLost === true,
+    }
   } catch {
     return undefined
   }

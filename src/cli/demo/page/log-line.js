@@ -15,7 +15,7 @@ let steps = []
 let drawnLog
 
 /** `authorsToken`: the position in the token of her last read, or `undefined`. */
-export function drawLog({ policy, nodes, primary, down, positions }, authorsToken) {
+export function drawLog({ policy, nodes, primary, down, paused, positions }, authorsToken) {
   const servers = Object.values(positions)
   const timeline = servers[0]?.timeline
   const usesTokens = policy === 'tidemark'
@@ -35,6 +35,7 @@ export function drawLog({ policy, nodes, primary, down, positions }, authorsToke
 
     if (down.includes(node)) drawMark(mark, undefined, 'down')
     else if (node === primary) drawMark(mark, head, 'primary')
+    else if (paused.includes(node)) drawMark(mark, positions[node], 'paused')
     else drawMark(mark, positions[node], describeReplica(positions[node], token))
   }
 }

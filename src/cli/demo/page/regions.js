@@ -37,13 +37,21 @@ async function asAuthor(path, there, request = () => undefined) {
 const look = () => asAuthor(`/me?in=${whereabouts()}`, whereabouts())
 
 /** Sends a photo or another caption. Her next page comes from the region `there`. */
-function send(path, caption, there) {
+async function send(path, caption, there) {
   const here = whereabouts()
-  newest = { caption, at: performance.now(), seen: new Set() }
-  for (const delay of document.querySelectorAll('[data-value=delay]')) delay.textContent = 'Her newest photo is on its way'
+  const sent = { caption, at: performance.now(), seen: new Set() }
+  newest = sent
+  showDelivery('Her newest photo is on its way')
   find(`[name=region][value=${there}]`).checked = true
   const request = () => ({ method: 'POST', body: new URLSearchParams({ caption }) })
-  return asAuthor(`${path}?in=${here}&then=${there}`, there, request)
+  await asAuthor(`${path}?in=${here}&then=${there}`, there, request)
+
+  const wasDropped = find('[data-policy=tidemark] .verdict.notice') !== null
+  if (wasDropped && newest === sent) showDelivery('Her edit was not saved')
+}
+
+function showDelivery(text) {
+  for (const delay of document.querySelectorAll('[data-value=delay]')) delay.textContent = text
 }
 const postAndTravel = caption => send('/photos', caption, regions.at(regions.indexOf(whereabouts()) - 1))
 const editCaption = caption => send('/caption', caption, whereabouts())
@@ -78,8 +86,10 @@ find('#post').addEventListener('submit', event => {
   event.preventDefault()
   auto.checked = false
   const field = event.target.elements.caption
-  if (event.submitter?.value === 'caption') editCaption(field.value)
-  else postAndTravel(field.value)
+  // The server trims it too, and followers are recognized to have seen a photo by its caption.
+  const caption = field.value.trim()
+  if (event.submitter?.value === 'caption') editCaption(caption)
+  else postAndTravel(caption)
   field.value = ''
 })
 for (const control of ['plug', 'replication']) {
@@ -119,7 +129,8 @@ function alertOf(region, { lagMs, alertsFrom }) {
 /** Counts only the author's reads. All followers read through Tidemark, so their quick, local reads would flatter its card. */
 function showScore(score) {
   const { name, ownReads, ownP50Ms, localReads, localFollowerReads } = score
-  const set = showCounts(find(`[data-policy=${name}]`), { ...score, p50Ms: ownP50Ms })
+  const set = showCounts(find(`[data-policy=${name}]`), score)
+  set('p50', ownP50Ms === null ? '' : `p50 ${ownP50Ms.toFixed(1)} ms`)
   set('share', ownReads === 0 ? '' : `${Math.round((100 * (localReads - localFollowerReads)) / ownReads)}% local`)
 }
 

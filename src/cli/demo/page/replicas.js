@@ -1,86 +1,102 @@
-// The demo's main page shows two pages of the photo application side by side: the author's profile and a follower's feed.
-// The feed is fetched without cookies, so the follower counts as somebody who has posted nothing. The author's requests run
-// one after the other, like a person's clicks.
+// The demo's main page shows the photo application without Tidemark and with it, side by side. Each post goes to every side,
+// also to the hidden ones. On one side, the author's requests run one after the other, like a person's clicks. No side waits
+// for another. The feed is fetched without cookies, so the follower counts as somebody who has posted nothing.
 import { drawLog } from './log-line.js'
+import { showServers } from './servers.js'
 import { CAPTIONS, find, repeat, show, showCounts } from './shared.js'
 
 const POST_EVERY_MS = 1300
 const LOOK_AGAIN_AFTER_MS = 1000
-const FEED_EVERY_MS = 650
-const TURN_MS = 5000
-const profile = find('#profile')
-const feed = find('#feed')
+const FEED_EVERY_MS = 400
 const autoPost = find('#auto-post')
-const takeTurns = find('#take-turns')
 const lag = find('[name=lag]')
 const lagStops = lag.dataset.stops.split(',').map(Number)
 const preset = find('[name=preset]')
-const promote = find('#failover button')
 let posted = 0
-/** The server's newest state, and the position in the token of the author's last read. */
+/** The server's newest state. */
 let lastState
-let token
 
-let author = Promise.resolve(true)
-function asAuthor(request) {
-  author = author.then(async () => {
-    const isShown = await show(profile, request())
-    showLastRead()
-    return isShown
+/** `why` and `token`: the explanation of the author's last read, and the position in its token. */
+const sides = Array.from(document.querySelectorAll('[data-side]'), panel => ({
+  panel,
+  policy: panel.dataset.side,
+  path: panel.dataset.path,
+  queue: Promise.resolve(),
+  pending: 0,
+  why: '',
+  token: undefined,
+}))
+
+/** Sends one of the author's requests, and then opens her profile on her second device. */
+function asAuthor(side, request) {
+  const { panel, path } = side
+  side.pending++
+  side.queue = side.queue.then(async () => {
+    await show(panel.querySelector('[data-profile]'), request())
+    keepExplanation(side)
+    await show(panel.querySelector('[data-device]'), fetch(`${path}/me?device=second`))
+    side.pending--
   })
-  return author
 }
-const post = caption => asAuthor(() => fetch('/photos', { method: 'POST', body: new URLSearchParams({ caption }) }))
-const lookAgain = () => asAuthor(() => fetch('/me'))
-const lookAtFeed = () => show(feed, fetch('/feed', { credentials: 'omit' }))
+const post = (side, caption) =>
+  asAuthor(side, () => fetch(`${side.path}/photos`, { method: 'POST', body: new URLSearchParams({ caption }) }))
+const lookAgain = side => asAuthor(side, () => fetch(`${side.path}/me`))
+const lookAtFeed = ({ panel, path }) => show(panel.querySelector('[data-feed]'), fetch(`${path}/feed`, { credentials: 'omit' }))
 const change = settings => fetch('/settings', { method: 'POST', body: new URLSearchParams(settings) })
+/** Automatic requests skip a side that is waiting for a server, so that they do not pile up. Reloads give way first. */
+const sidesWithAtMost = pending => sides.filter(side => side.pending <= pending)
 
+// A request by hand ends the automatic ones, so that its result stays on the screen.
 find('#post').addEventListener('submit', event => {
   event.preventDefault()
-  pause()
+  autoPost.checked = false
   const field = event.target.elements.caption
-  post(field.value)
+  for (const side of sides) post(side, field.value)
   field.value = ''
 })
 find('#reload').addEventListener('click', () => {
-  pause()
-  lookAgain()
+  autoPost.checked = false
+  for (const side of sides) lookAgain(side)
 })
-find('#policies').addEventListener('change', event => {
-  takeTurns.checked = false
-  change({ policy: event.target.value })
+
+find('#policies').addEventListener('change', showChosenMode)
+preset.addEventListener('change', () => {
+  find('[name=policy][value=tidemark]').checked = true
+  showChosenMode()
+  change({ preset: preset.value })
 })
+
 lag.addEventListener('input', () => showLag(lagStops[lag.value]))
 // The numbers so far belong to the old lag.
 lag.addEventListener('change', () => change({ lagMs: lagStops[lag.value], reset: '1' }))
-find('#low-lag').addEventListener('click', event => change({ lagMs: event.target.value, reset: '1' }))
+for (const button of document.querySelectorAll('[data-lag]')) {
+  button.addEventListener('click', () => change({ lagMs: button.dataset.lag, reset: '1' }))
+}
 find('#reset').addEventListener('click', () => change({ reset: '1' }))
-preset.addEventListener('change', () => {
-  takeTurns.checked = false
-  change({ preset: preset.value, policy: 'tidemark' })
-})
-find('#failover').addEventListener('submit', event => {
-  event.preventDefault()
-  promote.disabled = true
-  fetch('/promote', { method: 'POST' }).catch(() => {})
-})
-find('#controls').addEventListener('submit', event => event.preventDefault())
 
-/** Keeps the result of the visitor's own request on the screen. */
-function pause() {
-  autoPost.checked = false
-  takeTurns.checked = false
+/** Keeps the profile's explanation for the replication log. A failed request has none. */
+function keepExplanation(side) {
+  const explanation = side.panel.querySelector('[data-profile] [data-token]')
+  side.why = explanation?.textContent ?? 'Her last request failed.'
+  if (explanation !== null) side.token = JSON.parse(explanation.dataset.token) ?? undefined
+  explanation?.remove()
+  showChosenMode()
 }
 
-/** Moves the profile's explanation to the replication log. A failed request has none. */
-function showLastRead() {
-  const explanation = profile.querySelector('[data-token]')
-  find('#why').textContent = explanation?.textContent ?? 'Her last request failed.'
-  if (explanation === null) return
+/** Shows the chosen mode's side, and its cluster in the replication log and in the list of servers. */
+function showChosenMode() {
+  const policy = find('[name=policy]:checked').value
+  const [, ...withTidemark] = sides
+  for (const side of withTidemark) side.panel.hidden = side.policy !== policy
 
-  explanation.remove()
-  token = JSON.parse(explanation.dataset.token) ?? undefined
-  if (lastState !== undefined) drawLog(lastState, token)
+  const { why, token } = sides.find(side => side.policy === policy)
+  find('#why').textContent = why
+  find('#explain-token').hidden = policy !== 'tidemark'
+  if (lastState === undefined) return
+
+  const cluster = policy === 'commit wait' ? { ...lastState, ...lastState.ofCommitWait } : lastState
+  drawLog({ ...cluster, policy }, token)
+  showServers(cluster)
 }
 
 function showLag(ms) {
@@ -91,57 +107,49 @@ function showLag(ms) {
 
 function showState(state) {
   lastState = state
-  drawLog(state, token)
+  showChosenMode()
 
   if (!lag.matches(':active')) showLag(state.lagMs)
   if (document.activeElement !== lag) lag.value = lagStops.findLastIndex(stop => stop <= state.lagMs)
   if (document.activeElement !== preset) preset.value = state.preset
   const { about } = [...preset.options].find(option => option.value === state.preset).dataset
   find('[data-policy=tidemark] [data-value=about]').textContent = about
-  find('#turn').textContent = find(`[data-policy="${state.policy}"] .name`).textContent.trim()
-  showFailover(state)
-  for (const score of state.scores) showScore(find(`[data-policy="${score.name}"]`), score, score.name === state.policy)
+
+  const scoreOf = policy => state.scores.find(({ name }) => name === policy)
+  for (const { panel, policy } of sides) showMisses(panel, scoreOf(policy))
+  for (const card of document.querySelectorAll('[data-policy]')) showCosts(card, scoreOf(card.dataset.policy))
 }
 
-function showFailover({ nodes, primary, down, failover }) {
-  const set = (element, text) => {
-    if (element.textContent !== text) element.textContent = text
+function showMisses(panel, score) {
+  const set = showCounts(panel, score)
+  set('secondDevice', `missed ${score.secondDeviceMisses} of ${score.secondDeviceReads}`)
+}
+
+function showCosts(card, { reads, primaryReads, readsByNode, p50Ms, writeP50Ms }) {
+  const set = (name, text) => {
+    card.querySelector(`[data-value=${name}]`).textContent = text
   }
-  promote.disabled = failover.blocked !== null
-  set(find('#blocked'), failover.blocked ?? '')
-  const replicas = nodes.filter(node => node !== primary && !down.includes(node)).length
-  set(find('#replicas'), (replicas === 0 ? 'no' : replicas) + (replicas < 2 ? ' replica' : ' replicas'))
-  if (failover.story !== null) set(find('#story'), failover.story)
-}
+  const onReplicas = reads - primaryReads - (readsByNode['session-cache'] ?? 0)
+  const ms = median => (median === null ? '–' : `${Math.round(median)} ms`)
 
-function showScore(card, score, current) {
-  const set = showCounts(card, score)
-  card.querySelector('input').checked = current
-  for (const part of card.querySelectorAll('[data-node]')) part.style.flexGrow = score.readsByNode[part.dataset.node] ?? 0
-  const onPrimary = Math.round((100 * score.primaryReads) / score.reads)
-  set('share', score.reads === 0 ? '–' : `${onPrimary}%`)
-  set('writeP50', score.writeP50Ms === null ? '–' : `${Math.round(score.writeP50Ms)} ms`)
-  set('reads', score.reads === 0 ? 'no reads yet' : `${score.reads} reads`)
+  set('share', reads === 0 ? '–' : `${Math.round((100 * onReplicas) / reads)}%`)
+  set('reads', reads)
+  set('medians', `Median read ${ms(p50Ms)}, median write ${ms(writeP50Ms)}`)
+  for (const part of card.querySelectorAll('[data-node]')) part.style.flexGrow = readsByNode[part.dataset.node] ?? 0
 }
 
 new EventSource('/events').addEventListener('message', event => showState(JSON.parse(event.data)))
 
-repeat(FEED_EVERY_MS, lookAtFeed)
 repeat(POST_EVERY_MS - LOOK_AGAIN_AFTER_MS, async () => {
   if (!autoPost.checked) return
   posted++
-  if (!(await post(`#${posted} ${CAPTIONS[posted % CAPTIONS.length]}`))) return false
+  for (const side of sidesWithAtMost(1)) post(side, `#${posted} ${CAPTIONS[posted % CAPTIONS.length]}`)
   await new Promise(resolve => setTimeout(resolve, LOOK_AGAIN_AFTER_MS))
-  if (autoPost.checked) return lookAgain()
+  if (autoPost.checked) for (const side of sidesWithAtMost(0)) lookAgain(side)
 })
-repeat(TURN_MS, async () => {
-  if (!takeTurns.checked) return
-  const choices = [...document.querySelectorAll('[name=policy]')]
-  const next = choices[(choices.findIndex(choice => choice.checked) + 1) % choices.length]
-  return change({ policy: next.value }).then(
-    response => response.ok,
-    () => false,
-  )
-})
-lookAgain()
-lookAtFeed()
+
+for (const side of sides) {
+  lookAgain(side)
+  lookAtFeed(side)
+  repeat(FEED_EVERY_MS, () => lookAtFeed(side))
+}

@@ -45,7 +45,6 @@ export function showCounts(card, score) {
     card.querySelector(`[data-value="${name}"]`).textContent = text
   }
   for (const name of ['violations', 'ownReads', 'failedRequests', 'lostWritesReported']) set(name, score[name])
-  set('p50', score.p50Ms === null ? '' : `p50 ${score.p50Ms.toFixed(1)} ms`)
 
   for (const [name, verdict] of Object.entries(verdictsOf(score))) {
     card.querySelector(`[data-count="${name}"]`).dataset.verdict = verdict

@@ -1,4 +1,5 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
+import { withNotice } from '../notices.js'
 import { answered, captionOf, type PhotoAppContext } from '../photo-app.js'
 import type { Store } from '../policies.js'
 import { redirect } from '../respond.js'
@@ -6,7 +7,7 @@ import { rememberPost, visitorOf } from '../visitor.js'
 
 /**
  * Changes the caption of the visitor's newest photo, in the region where the visitor is now. If the photo has not arrived
- * there, nothing changes.
+ * there, nothing changes, and the next page says so.
  */
 export async function changeCaption(
   req: IncomingMessage,
@@ -17,15 +18,20 @@ export async function changeCaption(
   const caption = await captionOf(req, res)
   if (caption === undefined) return
 
+  const { policy, scoreboard, table, profile = 'me' } = context
   const { lastPost } = visitorOf(req)
-  if (lastPost !== undefined) {
-    const sql = `update ${context.table} set caption = $1 where id = $2 returning id`
-    const startedAt = performance.now()
-    const changed = await answered(() => store.write(sql, [caption, lastPost.id]), 'The caption stays', res, context)
-    if (changed === undefined) return
-    context.scoreboard.wrote(context.policy, performance.now() - startedAt)
-    if (changed.length > 0) rememberPost(res, { ...lastPost, caption })
+  if (lastPost === undefined) return redirect(res, withNotice(profile, 'no-photo'))
+
+  const sql = `update ${table} set caption = $1 where id = $2 returning id`
+  const startedAt = performance.now()
+  const changed = await answered(() => store.write(sql, [caption, lastPost.id]), 'The caption stays', res, context)
+  if (changed === undefined) return
+  if (changed.length === 0) {
+    scoreboard.failed(policy)
+    return redirect(res, withNotice(profile, 'not-arrived'))
   }
 
-  redirect(res, context.profile ?? 'me')
+  scoreboard.wrote(policy, performance.now() - startedAt)
+  rememberPost(res, { ...lastPost, caption })
+  redirect(res, profile)
 }

@@ -4,7 +4,7 @@ import { loadDriver } from '../../../engines/postgres/driver/driver.js'
 import { CREATE_REGION_TABLE } from '../../../engines/postgres/regions/region-table.js'
 import { type Regions, startRegions } from '../../../testing/index.js'
 import type { StartOptions } from '../demo.js'
-import type { Policy } from '../policies.js'
+import { type Policy, tableOf } from '../policies.js'
 import { CONVERGE_SQL } from './converge-sql.js'
 import { REGIONS, REPLICA_LAG_MS, type Region, ROUND_TRIPS } from './places.js'
 import type { RegionHealth } from './region-monitoring.js'
@@ -104,11 +104,6 @@ export class RegionsBackend {
     await Promise.all([...this.#applications.values()].map(application => application.close()))
     await this.#regions.close()
   }
-}
-
-/** The name of a policy's table. */
-export function tableOf(policy: PolicyName): string {
-  return `photos_${policy.replace('-', '_')}`
 }
 
 /**

@@ -1,8 +1,7 @@
 import { dashboardLinks } from '../demo-dashboard.js'
 import { type Html, html } from '../html.js'
-import { largeCount, page } from '../pages.js'
+import { captionField, largeCount, page } from '../pages.js'
 import type { Score } from '../scoreboard.js'
-import { MAX_CAPTION_LENGTH } from '../visitor.js'
 import { HOME, PLACES, REGIONS, REPLICA_LAG_MS, type Region, ROUND_TRIPS } from './places.js'
 import type { RegionHealth } from './region-monitoring.js'
 import type { PolicyName } from './region-policies.js'
@@ -42,7 +41,7 @@ export function regionsPage({ scores }: RegionsState): Html {
   <section class="followers" aria-label="Followers">${REGIONS.map(followerCard)}</section>
   <section class="author" aria-label="The author">
     <form id="post" class="post" method="post" action="/tidemark/photos?in=${HOME}">
-      <input name="caption" aria-label="Caption" placeholder="Caption" maxlength="${MAX_CAPTION_LENGTH}" required autocomplete="off">
+      ${captionField()}
       <button name="page" value="photos">Post and travel</button>
       <button name="page" value="caption" class="plain">Edit last caption</button>
     </form>

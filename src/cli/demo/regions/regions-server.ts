@@ -2,14 +2,15 @@ import type { IncomingMessage, ServerResponse } from 'node:http'
 import { dashboardHandler } from '../demo-dashboard.js'
 import { pageFile } from '../page-file.js'
 import { type PhotoAppContext, photoRoutes, type Route } from '../photo-app.js'
-import { readForm, send, sendHtml, sendText } from '../respond.js'
+import { tableOf } from '../policies.js'
+import { queryOf, readForm, send, sendHtml, sendText } from '../respond.js'
 import { Scoreboard } from '../scoreboard.js'
 import { type Handler, type ListenOptions, WebServer } from '../web-server.js'
 import { changeCaption } from './captions.js'
 import { cityStyles } from './city-styles.js'
 import { PLACES, REGIONS, type Region } from './places.js'
 import { POLICIES, type PolicyName } from './region-policies.js'
-import { type RegionsBackend, tableOf } from './regions-backend.js'
+import type { RegionsBackend } from './regions-backend.js'
 import type { RegionsState } from './regions-page.js'
 import { regionsPage } from './regions-page.js'
 
@@ -68,7 +69,7 @@ export class RegionsServer {
   }
 
   #inRegion(req: IncomingMessage, res: ServerResponse, policy: PolicyName, handle: Route): unknown {
-    const { searchParams } = new URL(req.url!, 'http://demo')
+    const searchParams = queryOf(req)
     const region = regionNamed(searchParams.get('in'))
     if (region === undefined) return sendText(res, 400, `Say in which region you are: ?in=${REGIONS.join(', ?in=')}.`)
 
