@@ -112,6 +112,53 @@ describeRule('a shared write', {}, servers => {
     })
   })
 
+  /** A store that records the keys of shares, and the most that it has had to store at once. */
+  function watchedStore() {
+    const memory = memoryTokenStore()
+    const seen = { keys: [] as string[], inFlight: 0, most: 0 }
+    const raise: typeof memory.raise = async (key, ...rest) => {
+      if (!key.startsWith('fan')) return memory.raise(key, ...rest)
+      seen.keys.push(key)
+      seen.most = Math.max(seen.most, ++seen.inFlight)
+      await new Promise(setImmediate)
+      seen.inFlight--
+      return memory.raise(key, ...rest)
+    }
+    return { store: { get: (key: string) => memory.get(key), raise }, seen }
+  }
+
+  test('has a limit for all calls together, and a small call does not wait for the large ones to end', async () => {
+    const { store, seen } = watchedStore()
+    const { db } = await open('Kysely', { store })
+    const fans = (job: number) => Array.from({ length: 100 }, (_, n) => `fan ${job} ${n}`)
+
+    const large = Array.from({ length: 10 }, (_, job) => db.shareWrites({ users: fans(job) }))
+    await Promise.all([...large, db.shareWrites({ users: ['fan of one'] })])
+
+    expect(new Set(seen.keys).size).toBe(1_001)
+    expect(seen.most).toBeLessThanOrEqual(100)
+    expect(seen.keys.indexOf('fan of one')).toBeLessThan(200)
+  })
+
+  test.each(['read-your-writes', 'commit-wait'])(
+    'of another pool is seen with commit wait, on a database with %s',
+    async guarantee => {
+      const opened = await openOrm('Kysely', servers, { guarantee, commitWaitMs: 1_000, store: memoryTokenStore() })
+      onTestFinished(async () => void (await opened.close()))
+      const { db } = opened
+      const nodeOf = async (sql: string) =>
+        servers.nodeAt((await driver.query(db.session(undefined, { guarantee: 'commit-wait' }).pool, sql))[0]?.port)
+      await until(async () => (await nodeOf(where)) === REPLICA, 'the replica serves reads with commit wait')
+
+      await whilePaused(servers.cluster, async () => {
+        const id = newId()
+        await servers.cluster.query('primary', insert(id))
+        await db.shareWrites({ users: ['ann'], objects: ['note'] })
+        expect(await nodeOf(select(id))).toBe('primary')
+      })
+    },
+  )
+
   test('works with two pools, and with a store in the database', async () => {
     const store = servers.engine === 'mysql' ? mysqlTokenStore() : postgresTokenStore()
     const { db, share } = await open('Kysely', { store })
