@@ -90,6 +90,21 @@ describeRule('db.frequentWrites() lists the statements that give sessions a posi
       }),
     )
 
+  test('without the values behind a backslash, whose meaning depends on a setting, or behind a bare --', async () => {
+    const { db } = await open()
+    const [setting, value] =
+      servers.engine === 'mysql'
+        ? ["SET sql_mode = 'NO_BACKSLASH_ESCAPES'", String.raw`'C:\'`]
+        : ['SET standard_conforming_strings = off', String.raw`'it\'s private, isn\'t it'`]
+    const insertIf = (alias: string, left: string) => `${insert(alias)} WHERE ${left} <> 'private' AND '' = ''`
+
+    await inSession(db, setting, insertIf('backslash', value))
+    await inSession(db, `--\n${insertIf('dashes', "'two\nprivate lines'")}`)
+
+    expect([countOf(db, 'backslash'), countOf(db, 'dashes')]).toEqual([1, 1])
+    expect(JSON.stringify(db.frequentWrites())).not.toContain('private')
+  })
+
   test('by how each transaction has ended', async () => {
     const { db } = await open()
     await inSession(db, 'BEGIN', insert('chained'), 'COMMIT AND CHAIN', insert('undone'), 'ROLLBACK AND CHAIN', 'COMMIT')

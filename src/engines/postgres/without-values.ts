@@ -30,8 +30,20 @@ const EQUAL_ROWS = /\b(values(?<!(?:[$\x80-\uffff]|\.[\s/*]*)values)\s*(\([^()"]
  * become one. Comments become empty, unless they may be hints. No string or comment of the result holds a quote or a
  * semicolon. `undefined`: a string, a name or a comment does not end.
  * `orParameters`: `$1` and the like count as numbers.
+ *
+ * The result stops at the first string whose end depends on `standard_conforming_strings`, because a value behind it could be
+ * taken for SQL and be shown. So a text with a backslash before a quote must not be routed by this result.
  */
 export function withoutValues(text: string, orParameters = false): string | undefined {
+  return strip(text, orParameters, text.includes("\\'"))
+}
+
+/** The same for a connection that is known to have `standard_conforming_strings` on. The result has the whole text. */
+export function withoutStandardValues(text: string, orParameters = false): string | undefined {
+  return strip(text, orParameters, false)
+}
+
+function strip(text: string, orParameters: boolean, cutsAtDoubt: boolean): string | undefined {
   let result = ''
   let copied = 0
   let values = 0
@@ -47,7 +59,10 @@ export function withoutValues(text: string, orParameters = false): string | unde
     }
 
     at = endOfToken(text, start, code, wordStart)
+    const isInDoubt = cutsAtDoubt && code === QUOTE && at !== endOfString(text, start + 1, true)
+    if (isInDoubt) return `${withoutLists(result + text.slice(copied, start))}'' …`
     if (at === 0) return undefined
+
     const placeholder = placeholderFor(text, start, at, code, orParameters)
     if (placeholder === undefined) continue
 

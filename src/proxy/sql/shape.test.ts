@@ -1,7 +1,7 @@
 import { beforeAll, describe, expect, test } from 'vitest'
 import { loadParser } from '../../engines/postgres/statement/index.js'
 import { parse } from '../../engines/postgres/statement/text/parser.js'
-import { withoutValues } from '../../engines/postgres/without-values.js'
+import { withoutStandardValues } from '../../engines/postgres/without-values.js'
 import { shapeOf, UNKNOWN } from './shape.js'
 
 const USUAL = new Map([
@@ -11,7 +11,7 @@ const USUAL = new Map([
 
 beforeAll(() => loadParser())
 
-describe('withoutValues', () => {
+describe('withoutStandardValues', () => {
   test.each([
     ["select 42, -1.5, 'it''s', t1.a$2, $3 from \"7'\"", "select 1, -1, '', t1.a$2, $3 from \"7'\""],
     ["select E'\\'', 'a\\', $a$ $$ ' $a$, e'a'\n'\\''", "select E'', '',  '', e''"],
@@ -23,10 +23,10 @@ describe('withoutValues', () => {
     ["select f(1, 2) where a IN (1, 2, 3) and b in ('x', 'y')", "select f(1, 1) where a IN (1) and b in ('')"],
     ["insert into t values (1, 'a'), (2, 'b'), (3, f())", "insert into t values (1, ''), (1, f())"],
     ["select current_setting('app.a'), 'app.b', ' NOW'::date", "select current_setting('app.a'), '', 'now'::date"],
-  ])('%j', (text, expected) => expect(withoutValues(text)).toBe(expected))
+  ])('%j', (text, expected) => expect(withoutStandardValues(text)).toBe(expected))
 
   test.each(["select 'a", 'select "a', 'select $a$ b $$', 'select /* /* */', "select E'\\'"])('%j does not end', text =>
-    expect(withoutValues(text)).toBeUndefined(),
+    expect(withoutStandardValues(text)).toBeUndefined(),
   )
 
   test("finds the same calls as PostgreSQL's parser, among random quotes and comments", () => {
@@ -64,7 +64,7 @@ describe('withoutValues', () => {
     for (let round = 0; round < 20_000; round++) {
       const text = `select ${Array.from({ length: 2 + below(8) }, () => pieces[below(pieces.length)]).join('')}`
       const expected = callsIn(text)
-      const found = expected && callsIn(withoutValues(text))
+      const found = expected && callsIn(withoutStandardValues(text))
       // A text that is not understood runs on the primary.
       if (found === undefined) continue
       expect(found, text).toBe(expected)

@@ -5,7 +5,7 @@
 import { LRUCache } from 'lru-cache'
 import { STATEMENT_CACHE_DEFAULTS } from '../../engines/postgres/statement/index.js'
 import { MAX_SHORTENED } from '../../engines/postgres/statement/text/long-text.js'
-import { withoutValues } from '../../engines/postgres/without-values.js'
+import { withoutStandardValues } from '../../engines/postgres/without-values.js'
 import { skim } from '../../engines/sql/statement/skim.js'
 import { COMMIT_WAIT, GUARANTEE, GUARANTEES, isOwnShow, type Misuse, type OwnShow, SETTABLE, TOKEN } from './own-settings.js'
 
@@ -83,8 +83,8 @@ export function shapeOf(text: string, parameters: ReadonlyMap<string, string>): 
   if (text.length > MAX_SHORTENED) return tooLong(text, '(a text of more than 1 MB)')
   if (text.includes('\\') && parameters.get('standard_conforming_strings') !== 'on') return UNKNOWN
 
-  let bare = withoutValues(text)
-  if (bare !== undefined && bare.length > maxCharacters && skim(bare) === 'read') bare = withoutValues(text, true)
+  let bare = withoutStandardValues(text)
+  if (bare !== undefined && bare.length > maxCharacters && skim(bare) === 'read') bare = withoutStandardValues(text, true)
   if (bare === undefined) return UNKNOWN
   if (bare.length > maxCharacters) return tooLong(bare, bare)
 
