@@ -83,11 +83,13 @@ export function tokenTarget({ createCodec = options => new TokenCodec(options) }
         if (!accepted && isValid) return { kind: 'crash', message: `the codec refuses a valid token: ${JSON.stringify(text)}` }
       }
       const context = { codec, clock }
-      const honest = new Session(context, texts.filter(text => good.includes(text as string)) as string[], { user })
+      const ownTokens = texts.filter(text => good.includes(text as string)) as string[]
+      const honest = new Session(context, ownTokens, { user })
       const forged = new Session(context, [...texts, anything] as Tokens, { user })
       const sent = foreign.filter(text => texts.includes(text))
       const own = honest.history
-      const expected = own.uncertain ? own : withSeenWritesOf(sent, own.reads, own)
+      const hasUncertainToken = ownTokens.some(text => codec.decode(text, { forAnybody: true, evenFromFuture: true }).uncertain)
+      const expected = hasUncertainToken ? own : withSeenWritesOf(sent, own.reads, own)
       if (!sameHistory(forged.history, expected))
         return { kind: 'accepted', message: 'the session has positions that are in no valid token' }
       new Session(context, anything as Tokens, { user })
