@@ -9,7 +9,7 @@ import { isLoopback } from './frontend/loopback.js'
 import { certificateOf } from './frontend/opening.js'
 import { Users } from './frontend/users.js'
 import { destinationOf, forgetDestinations, withLibpqModes } from './login/destination.js'
-import { droppedOptionsOf, explained, serverUrlsOf, usersOfUrls } from './urls.js'
+import { explained, refuseSessionOptions, serverUrlsOf, usersOfUrls } from './urls.js'
 
 export const PROXY_DEFAULTS = Object.freeze({
   host: '127.0.0.1',
@@ -77,7 +77,7 @@ export async function openProxy(options: ProxyOptions): Promise<RunningProxy> {
   } = withDefaults(PROXY_DEFAULTS, options)
 
   const users = new Users()
-  const prepare = (next: Reloadable) => prepared(next, users, { host, allowPlaintext, authQuery })
+  const prepare = (next: Reloadable) => prepared(next, users, { host, allowPlaintext, authQuery, isInProcess })
   let current = await prepare(options)
   current.useUsers()
   const authority = typeof routing.authority === 'string' && { authority: withLibpqModes(routing.authority) }
@@ -88,7 +88,6 @@ export async function openProxy(options: ProxyOptions): Promise<RunningProxy> {
     throw explained(error, all)
   })
   const { connect, warn } = backend
-  if (current.warning !== undefined && !isInProcess) warn(current.warning)
   if (authQuery !== undefined) users.query = new AuthQuery(user => backend.secretOf(authQuery, user), warn)
   const certificate = () => current.certificate
   // In the application's process, the driver's own connection timeout decides how long to wait for a stalled primary.
@@ -114,7 +113,6 @@ export async function openProxy(options: ProxyOptions): Promise<RunningProxy> {
     if (values.useReplicas !== undefined && backend.switchReplicas(values.useReplicas))
       changes.push(`replicas are switched ${values.useReplicas ? 'on' : 'off'}`)
     next.useUsers()
-    if (next.warning !== undefined && next.warning !== current.warning) warn(next.warning)
     current = next
     return changes
   }
@@ -139,18 +137,22 @@ export async function openProxy(options: ProxyOptions): Promise<RunningProxy> {
   }
 }
 
+interface FixedOptions {
+  readonly host: string
+  readonly allowPlaintext: boolean
+  readonly authQuery: string | undefined
+  readonly isInProcess: boolean | undefined
+}
+
 /** Checks what can change while the proxy runs, and puts nothing in force. */
-async function prepared(
-  values: Reloadable,
-  users: Users,
-  { host, allowPlaintext, authQuery }: { host: string; allowPlaintext: boolean; authQuery: string | undefined },
-) {
+async function prepared(values: Reloadable, users: Users, { host, allowPlaintext, authQuery, isInProcess }: FixedOptions) {
   if (!isLoopback(host) && values.tls === undefined && !allowPlaintext) {
     const advice = 'give --tls-cert and --tls-key, or --allow-plaintext on a network that you trust'
     throw new ConfigurationError(`other machines could reach ${host}, and the proxy has no TLS; ${advice}`)
   }
 
   const urls = serverUrlsOf(values)
+  if (!isInProcess) refuseSessionOptions(urls.all)
   const certificate = values.tls && certificateOf(values.tls)
   const secrets = new Map([...usersOfUrls(urls.all, host), ...(values.users ?? [])])
   if (secrets.size === 0 && authQuery === undefined) {
@@ -158,5 +160,5 @@ async function prepared(
     throw new ConfigurationError(`no client would be able to log in: ${advice}`)
   }
 
-  return { urls, certificate, useUsers: await users.prepare(secrets), warning: droppedOptionsOf(urls.all) }
+  return { urls, certificate, useUsers: await users.prepare(secrets) }
 }

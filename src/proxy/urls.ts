@@ -34,13 +34,23 @@ export function usersOfUrls(urls: readonly string[], host: string): [string, str
   return users.map(({ user, password }) => [user, password])
 }
 
-/** A warning for somebody who has given the proxy the application's old URL, and the application a bare one. */
-export function droppedOptionsOf(urls: readonly string[]): string | undefined {
-  const names = SESSION_OPTIONS.filter(name => urls.some(url => optionOf(url, name) !== undefined))
+/**
+ * Throws {@link ConfigurationError} if the proxy was given the application's old URL with its session options. The application
+ * would use another schema or time zone without them. The proxy cannot pass them on, because their meaning depends on the driver.
+ */
+export function refuseSessionOptions(urls: readonly string[]): void {
+  const names = SESSION_OPTIONS.filter(name => urls.some(url => changesSession(name, optionOf(url, name))))
   if (process.env.PGOPTIONS) names.push('PGOPTIONS')
-  return names.length === 0
-    ? undefined
-    : `clients do not get these options of the servers' URLs: ${names.join(', ')}. Keep them in the application's URL, or use ALTER ROLE … SET`
+  if (names.length === 0) return
+
+  throw new ConfigurationError(
+    `clients would not get these options of the servers' URLs: ${names.join(', ')}. Move them from the proxy to the application's URL, or use ALTER ROLE … SET`,
+  )
+}
+
+/** Prisma's URLs name the default schema. */
+function changesSession(name: string, value: string | undefined): boolean {
+  return Boolean(value) && !(name === 'schema' && value === 'public')
 }
 
 /** Adds the cause to the error of a start, where the driver's words hide it. */

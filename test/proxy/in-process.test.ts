@@ -40,14 +40,13 @@ test.each(['latest', 'commit-wait'] as const)('with %s, a replica serves until i
 })
 
 test("the URL keeps the options of the primary's sessions, and drops those of the way there", async () => {
-  const { url, log } = await started({
+  const { url } = await started({
     primary: `${urlOf('primary')}?sslmode=disable&options=-c%20work_mem%3D7MB&host=127.0.0.1`,
   })
   expect(new URL(url)).toMatchObject({ hostname: '127.0.0.1', search: '?options=-c%20work_mem%3D7MB&sslmode=disable' })
   const sql = postgres(url)
   onTestFinished(() => sql.end())
   expect([...(await sql`show work_mem`)]).toEqual([{ work_mem: '7MB' }])
-  expect(log.join()).not.toContain('do not get these options')
 })
 
 test('where the server requires no password, the proxy still does', async () => {

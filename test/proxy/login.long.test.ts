@@ -172,13 +172,13 @@ describe("the error is PostgreSQL's own for", () => {
   })
 })
 
-test('the log warns that clients do not get the options of the URLs', async () => {
-  const lines: string[] = []
-  await another({
-    nodes: [`${cluster.url('primary')}?options=-c%20search_path%3Dshop`],
-    logger: { warn: line => lines.push(line) },
-  })
-  expect(lines).toContainEqual(expect.stringContaining("clients do not get these options of the servers' URLs: options."))
+test('a start and a reload refuse session options in the URLs, which clients would not get', async () => {
+  const nodes = [`${cluster.url('primary')}?options=-c%20search_path%3Dshop&currentSchema=shop`]
+  const refusal = "clients would not get these options of the servers' URLs: options, currentSchema."
+  await expect(start({ nodes })).rejects.toThrow(refusal)
+
+  const proxy = await another({ nodes: [`${cluster.url('primary')}?schema=public`] })
+  await expect(proxy.reload({ nodes })).rejects.toThrow(refusal)
 })
 
 test('the error names the cause: sslmode=prefer, or a missing password', async () => {
