@@ -72,8 +72,15 @@ describeEachFlavor('commit wait', flavor => {
     const holds = ({ writes } = db.stats()) => (writes.reached['commit-wait'] ?? 0) + (writes.unreached['commit-wait'] ?? 0)
     const connection = await db.pool.promise().getConnection()
     const before = holds()
-    await db.pool.promise().query('SET @tenant = 7')
-    await inOrder('SET NAMES utf8mb4', 'BEGIN', 'SAVEPOINT a', "SELECT RELEASE_LOCK('job')", 'COMMIT')(connection, 0)
+    await db.pool.promise().query('SET foreign_key_checks = 1')
+    await inOrder(
+      'SET @tenant = 7',
+      'SET NAMES utf8mb4',
+      'BEGIN',
+      'SAVEPOINT a',
+      "SELECT RELEASE_LOCK('job')",
+      'COMMIT',
+    )(connection, 0)
     expect(holds()).toBe(before)
     await connection.query('SET @added = add_item(?)', [++ids])
     expect(holds()).toBe(before + 1)

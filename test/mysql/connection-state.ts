@@ -44,6 +44,12 @@ export async function inCheckout(db: Tidemark, ...texts: string[]): Promise<unkn
   }
 }
 
+/** Sends one statement as a library does that checks out a connection for each. */
+export async function releaseAfter(db: Tidemark, sql: string): Promise<void> {
+  const connection = await db.session().pool.promise().getConnection()
+  await connection.query(sql).finally(() => connection.release())
+}
+
 /** Needs {@link CONNECTION_SCHEMA}, the user `modest`, and the view `writing`, which inserts into `later`. */
 export function describeConnectionState(flavor: MysqlFlavor, clusterOf: () => Cluster): void {
   const setGlobal = async (node: string, name: string, value: string) => {
@@ -115,13 +121,14 @@ export function describeConnectionState(flavor: MysqlFlavor, clusterOf: () => Cl
       expect([await stored('José'), await untilServedBy(author, REPLICA, READ)]).toEqual([1, [1]])
     })
 
-    test('writes that its autocommit = 0 leaves uncommitted are logged', async () => {
+    test('writes that its autocommit = 0 would leave uncommitted are refused, or logged at the release', async () => {
       await setGlobal('primary', 'init_connect', 'SET autocommit = 0')
       const { db, log } = await open(clusterOf(), ALONE, 'modest')
       const countLines = () => log.filter(line => line.includes('rolled them back')).length
       await inCheckout(db, "INSERT INTO orders (code) VALUES ('open 1')", 'COMMIT', 'SELECT 1 FROM orders')
       expect(countLines()).toBe(0)
-      await db.session().query("INSERT INTO orders (code) VALUES ('open 2')")
+      await expect(db.session().query("INSERT INTO orders (code) VALUES ('open 2')")).rejects.toThrow('autocommit is off')
+      await releaseAfter(db, "INSERT INTO orders (code) VALUES ('open 3')")
       expect([countLines(), await scalar(db.session(), "SELECT COUNT(*) FROM orders WHERE code LIKE 'open %'")]).toEqual([1, 1])
     })
   })

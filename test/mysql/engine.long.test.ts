@@ -15,7 +15,7 @@ import { portOf, SECRET, until, withPort } from '../support/database.js'
 import { describeEachFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
 import { REMOVAL } from '../support/objects-page.js'
 import { tcpProxy } from '../support/tcp-proxy.js'
-import { CONNECTION_SCHEMA, describeConnectionState } from './connection-state.js'
+import { CONNECTION_SCHEMA, describeConnectionState, releaseAfter } from './connection-state.js'
 import { nodeOf, open, PATIENCE_MS, runAll, scalar, untilServedBy } from './open-database.js'
 import { describeReleasedState, RELEASE_SCHEMA } from './released-state.js'
 
@@ -126,7 +126,7 @@ describeEachFlavor('the engine', flavor => {
     test('the answer to a plain write carries its position, also after a reset', async () => {
       const { db, between } = await overheard()
       const author = db.session()
-      await author.query('SET @a = 1')
+      await author.query('SELECT @a := 1 FROM dual')
       await author.query('INSERT INTO t VALUES (?, 1) /* first */', [++ids])
       await author.query('UPDATE t SET v = v WHERE id = ? /* second */', [ids])
       await author.query('SELECT 1 /* third */')
@@ -238,13 +238,13 @@ describeEachFlavor('the engine', flavor => {
         'UPDATE t SET v = LAST_INSERT_ID(5) WHERE id = 1',
       ]) {
         await untilKnown(db)
-        await db.session().query(sql)
+        await (sql.startsWith('UPDATE') ? db.session().query(sql) : releaseAfter(db, sql))
         expect(await scalar(db.session(), state)).toBe('app,SYSTEM,latin1_german1_ci,0')
       }
-      await db.session().query('START TRANSACTION')
+      await releaseAfter(db, 'START TRANSACTION')
       await db.session().query('INSERT INTO t VALUES (?, 1)', [++ids])
       expect(await cluster.query('primary', READ, [ids])).toEqual([{ v: 1 }])
-      await db.session().query('USE other')
+      await releaseAfter(db, 'USE other')
       const logged = log.filter(line => line.includes('has left session state')).map(line => line.split(' …')[0])
       expect(logged).toEqual(['"USE', '"SET TIME_ZONE', '"SET NAMES', '"START'])
     })
@@ -258,7 +258,7 @@ describeEachFlavor('the engine', flavor => {
     const state = "SELECT CONCAT_WS(' ', @@time_zone, @@group_concat_max_len, @tenant, @@sql_mode)"
     const before = await scalar(db.session(), state)
     expect(before).toMatch(/^\+03:00 77 shop .*IGNORE_SPACE/)
-    await db.session().query("SET @tenant = 'other', group_concat_max_len = 5")
+    await releaseAfter(db, "SET @tenant = 'other', group_concat_max_len = 5")
     expect(await scalar(db.session(), state)).toBe(before)
   })
 

@@ -226,7 +226,7 @@ describeEachFlavor('the pool', flavor => {
         connection.query('SET @a = 1')
       })
       const pool = db.pool.promise()
-      await pool.query('SET @a = 2')
+      await pool.query('SELECT @a := 2 FROM dual')
       expect(await one(pool, 'SELECT @a')).toBe(1)
       expect(counts.slice(0, 2)).toEqual([1, 1])
     })

@@ -75,7 +75,7 @@ describe.each(['knex2', 'knex'])('%s', name => {
     const withLateTimeout = orm('here').on('start', (builder: Knex.QueryBuilder) => void builder.timeout(PATIENCE_MS))
 
     expect(await checkoutsOf(() => orm.raw('WITH gone AS (DELETE FROM notes) SELECT 1'))).toBe(1)
-    expect(await checkoutsOf(() => orm.raw('SELECT pg_advisory_lock(1)'))).toBe(1)
+    expect(await checkoutsOf(() => orm.raw('SELECT pg_advisory_xact_lock(1)'))).toBe(1)
     expect(await checkoutsOf(() => orm('here').timeout(PATIENCE_MS))).toBe(1)
     expect(await checkoutsOf(() => withLateTimeout)).toBe(1)
     expect(await checkoutsOf(() => orm('here').stream().toArray())).toBe(1)

@@ -15,7 +15,7 @@ const SQL = {
     noon: "SELECT node, to_char(to_timestamp(43200), 'HH24') AS noon FROM here",
     sleep: 'SELECT pg_sleep(100) FROM here',
     sleepers: "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'",
-    leaveState: "SET application_name = 'left behind'",
+    leaveState: "SELECT node, set_config('application_name', 'left behind', false) FROM here",
     findState: "SELECT node FROM here WHERE current_setting('application_name') = 'left behind'",
   },
   mysql: {
@@ -23,7 +23,7 @@ const SQL = {
     noon: "SELECT node, from_unixtime(43200, '%H') AS noon FROM here",
     sleep: 'SELECT sleep(100) FROM here',
     sleepers: "SELECT 1 FROM information_schema.processlist WHERE state = 'User sleep'",
-    leaveState: 'SET @left_behind = 1',
+    leaveState: 'SELECT @left_behind := 1 FROM here',
     findState: 'SELECT node FROM here WHERE @left_behind = 1',
   },
 }

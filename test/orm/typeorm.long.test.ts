@@ -302,9 +302,39 @@ describeEachEngine('tidemark/typeorm', servers => {
     expect(await report(other)).toEqual(ON_PRIMARY)
   })
 
+  test('the query cache is never filled from a lagging replica', async () => {
+    const { source, db } = await attached({ cache: true }, { guarantee: 'read-your-writes' })
+    await source.queryResultCache!.synchronize()
+    await expectOnReplica(db, () => source.manager.find(Here))
+    const cached = (id: string) => source.manager.find(Here, { cache: { id, milliseconds: 600_000 } })
+
+    expect(await inSession(db, () => cached('in a session'))).toEqual(ON_PRIMARY)
+    expect(await db.withOptions({ guarantee: 'eventual' }, () => cached('opted out'))).toEqual(ON_PRIMARY)
+    await expectOnReplica(db, () => source.manager.find(Here))
+  })
+
   if (!isPostgres) return
 
-  test('attach() warns once of replication, the query cache and a patched pool, and is quiet without them', async () => {
+  test('a transaction on a replica stores nothing in the query cache', async () => {
+    const entries: unknown[] = []
+    const provider = () => ({
+      async connect() {},
+      async disconnect() {},
+      async getFromCache() {},
+      storeInCache: async (entry: unknown) => void entries.push(entry),
+    })
+    const { source, db } = await attached({ cache: { provider } }, { guarantee: 'read-your-writes' })
+    await expectOnReplica(db, () => source.manager.find(Here))
+    const inTransaction = (mode: string) =>
+      source.transaction(manager => manager.query(`SET TRANSACTION ${mode}`).then(() => manager.find(Here, { cache: true })))
+
+    expect(await inSession(db, () => inTransaction('READ ONLY'))).toEqual([{ node: 'replica' }])
+    expect(entries).toEqual([])
+    expect(await inSession(db, () => inTransaction('READ WRITE'))).toEqual(ON_PRIMARY)
+    expect(entries).toHaveLength(1)
+  })
+
+  test('attach() warns once of replication, and is quiet without it', async () => {
     async function warningsOf(source: DataSource, options?: AttachOptions): Promise<string[]> {
       const lines: string[] = []
       await attach(source, servers.options({ ...options, logger: { warn: line => lines.push(line) } }))
@@ -312,24 +342,11 @@ describeEachEngine('tidemark/typeorm', servers => {
       return lines.filter(line => line.includes('TypeORM'))
     }
     const one = (words: RegExp) => [expect.stringMatching(words)]
-    const patched = await create().initialize()
-    vi.spyOn(Reflect.get(patched.driver, 'master'), 'connect')
 
     expect(await warningsOf(await create().initialize())).toEqual([])
-    expect(await warningsOf(patched)).toEqual(one(/no longer runs/))
     expect(await warningsOf(await create(replication()).initialize())).toEqual(one(/replication.*keepRouting: true/))
     expect(await warningsOf(create(replication()), { useReplicas: false })).toEqual(one(/dry run/))
     expect(await warningsOf(create(replication()), { keepRouting: true })).toEqual([])
-    expect(await warningsOf(create({ cache: true }))).toEqual(one(/query cache/))
-    expect(await warningsOf(create({ cache: true }), { guarantee: 'commit-wait' })).toEqual([])
-  })
-
-  test('latest fills the query cache from a server that has every commit', async () => {
-    const { source, db } = await attached({ cache: true })
-    await source.queryResultCache!.synchronize()
-
-    const cached = () => db.withOptions({ guarantee: 'latest' }, () => source.manager.find(Here, { cache: true }))
-    expect(await inSession(db, cached)).toEqual(ON_PRIMARY)
   })
 
   test("poolErrorHandler gets the primary's errors, and not the replica's", async () => {

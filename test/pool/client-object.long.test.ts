@@ -235,7 +235,7 @@ describe('what a library knows of a client stays true', () => {
     const pool = poolOf(await open({ pool: { max: 1 }, logger: { warn: line => lines.push(line) } }))
     const count = (words: string) => lines.filter(line => line.includes(words)).length
     // The pool has one connection, so this follows the check of the last release.
-    const set = () => pool.query("set statement_timeout = '5min'")
+    const set = () => pool.query("set statement_timeout = '5min'; select 1")
 
     await withClient(pool, async client => {
       await client.query('select pg_advisory_lock(1)')

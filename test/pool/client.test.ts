@@ -110,7 +110,7 @@ describe('where statements run', () => {
     const undone = 'begin; insert into parents select generate_series(1000, 60000); select nonsense'
     await expect(slow.query(undone)).rejects.toMatchObject({ code: '42703' })
     slow.release()
-    await expect(db.pool.query(undone)).rejects.toMatchObject({ code: '42703' })
+    await expect(db.pool.query(`${undone}; commit`)).rejects.toMatchObject({ code: '42703' })
     await setup.nothingLeased()
     await setup.nobodyInTransaction()
     await Promise.all(Array.from({ length: 20 }, () => db.pool.query('select 1')))

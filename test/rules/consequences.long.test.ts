@@ -31,6 +31,7 @@ interface Cell {
   answers: string
 }
 
+const REFUSED = 'refused'
 const except = { PgBouncer: 'a pooler changes how a statement is sent, not what follows from it' }
 
 describeRule("a statement's consequences", { schema, except }, servers => {
@@ -45,12 +46,13 @@ describeRule("a statement's consequences", { schema, except }, servers => {
     for (const cell of ofProxy) await observe(cell)
     cells.push(...ofProxy)
 
-    const outcomes = await sendUnanswered(cells, relay)
+    const sent = cells.filter(({ answers }) => answers !== REFUSED)
+    const outcomes = await sendUnanswered(sent, relay)
     restorePace()
     await servers.cluster.kill('primary')
     relay.cut()
     await servers.cluster.start('primary')
-    for (const [index, cell] of cells.entries()) cell.answers += (await outcomes[index]) === 'done' ? 'R' : '.'
+    for (const [index, cell] of sent.entries()) cell.answers += (await outcomes[index]) === 'done' ? 'R' : '.'
 
     await expect(tableOf(cells)).toMatchFileSnapshot(`consequences/${servers.engine}.txt`)
   })
@@ -93,7 +95,7 @@ async function openCells(name: 'library' | 'proxy', servers: Servers, relay: Tcp
 
   const senders = Object.entries(sendersOf(application, engine))
   const [, warmUp] = senders[0]
-  for (const sql of Object.values(STATEMENTS[engine])) await warmUp(sql)
+  for (const sql of Object.values(STATEMENTS[engine])) await warmUp(sql).catch(unlessRefused)
   // Names are looked up in order, so this one comes last.
   const isKnown = async () => servers.nodeAt((await warmUp(`SELECT port FROM ${servers.here}`)).rows[0].port) === REPLICA
   await until(isKnown, 'a replica serves')
@@ -101,6 +103,11 @@ async function openCells(name: 'library' | 'proxy', servers: Servers, relay: Tcp
   return Object.entries(STATEMENTS[engine]).flatMap(([kind, sql]) =>
     senders.map(([path, send]) => ({ kind, sql, path, send, application, answers: '' })),
   )
+}
+
+/** The pool refuses a statement that only leaves state. */
+function unlessRefused(error: { readonly code?: string }): undefined {
+  if (error.code !== 'TIDEMARK_CONFIGURATION') throw error
 }
 
 /** Finds the first four answers. */
@@ -114,10 +121,11 @@ async function observe(cell: Cell): Promise<void> {
     writesBefore = writes()
     subscribe('tidemark:acknowledged', noteWait)
   }
-  const { hasPosition } = await cell.send(cell.sql, beforeStatement).finally(() => unsubscribe('tidemark:acknowledged', noteWait))
+  const sending = cell.send(cell.sql, beforeStatement).catch(unlessRefused)
+  const sent = await sending.finally(() => unsubscribe('tidemark:acknowledged', noteWait))
 
-  const answers = [hasPosition, waits.has('commit-wait'), waits.has(POLICY.name), writes() > writesBefore]
-  cell.answers = answers.map((isYes, index) => (isYes ? 'PHWC'[index] : '.')).join('')
+  const answers = [sent?.hasPosition, waits.has('commit-wait'), waits.has(POLICY.name), writes() > writesBefore]
+  cell.answers = sent === undefined ? REFUSED : answers.map((isYes, index) => (isYes ? 'PHWC'[index] : '.')).join('')
 }
 
 /** Sends each cell's statement, and withholds the server's answer. Resolves once all are in flight. */

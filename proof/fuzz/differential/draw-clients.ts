@@ -91,6 +91,8 @@ const READS = [...TENANT_READS, ...PARAMETER_READS, ...OTHER_READS]
 const TRACKED = OTHER_SETTINGS.filter(([name]) => /^(TimeZone|DateStyle|standard_conforming_strings)$/.test(name))
 /** The setup and the code that leave no other setting behind. */
 const STATELESS = /^set (datestyle|time zone)|^insert into (stamps|calls)|travel\(\)|become\(\$1, true\)/
+/** `pool.query()` refuses these. */
+const ONLY_SETS = /^(set |select set_config\()/
 /** A prepared statement keeps the meaning that its literals had on the connection's first use. */
 const PREPARABLE = /^(select|insert|update) [^';]*$/
 
@@ -157,7 +159,8 @@ function drawPoolQueries(draw: Draw): ClientStep[] {
   return upTo(random, 1, (): ClientStep[] => {
     const reads = () => Array.from({ length: random.whole(2, 4) }, () => drawRead(random))
     const statements = random.chance(0.3) ? reads() : [drawStatement(draw, false)]
-    return [{ kind: 'query', statements: statements.map(each => ({ ...each, form: drawForm(draw, each) })) }]
+    const formed = statements.map(each => ({ ...each, form: drawForm(draw, each) }))
+    return formed.some(({ text }) => ONLY_SETS.test(text)) ? [] : [{ kind: 'query', statements: formed }]
   })
 }
 

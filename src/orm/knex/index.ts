@@ -1,5 +1,6 @@
 /** The entry point `tidemark/knex`. */
 import { attachOnce } from '../attach/attach-once.js'
+import { refuseSetUpPatches } from '../attach/ignored-hooks.js'
 import { type Checked, instancesOf, type Named, prepareEach } from '../attach/instances.js'
 import { loadEngine } from '../attach/load-engine.js'
 import { type Opening, openAttachments } from '../attach/open-attachments.js'
@@ -10,6 +11,7 @@ import { attachClient, type Takeover } from './attach-client.js'
 import { bindBluebird } from './bind-bluebird.js'
 import { checkKnex } from './check-knex.js'
 import type { KnexClient, TarnPool } from './internals.js'
+import { ignoredPatchesOf } from './knex-hooks.js'
 import { knexSettings } from './knex-settings.js'
 import { followLucid, isLucid, knexOf, type Lucid } from './lucid.js'
 import { sampleTimeout } from './sample-timeout.js'
@@ -84,6 +86,7 @@ function checkInstance(orm: unknown, place: string): Instance {
 
 async function prepare(instance: Instance & Named, engine: OrmEngine): Promise<Instance & Opening & Pick<Takeover, 'timeout'>> {
   const { client, pool } = instance
+  refuseSetUpPatches(ignoredPatchesOf(client, pool))
 
   return {
     ...instance,

@@ -1,5 +1,5 @@
 import { copyInstance } from '../../core/support/copy-instance.js'
-import { CLOSED_BY_TIDEMARK, type IgnoredHook, PATCH_LATER, patchesOf } from '../attach/ignored-hooks.js'
+import { CLOSED_BY_TIDEMARK, type IgnoredHook, PATCH_LATER, patchesOf, SETS_UP } from '../attach/ignored-hooks.js'
 import { isDefinedIn, ownersOf } from '../attach/original-methods.js'
 import type { KnexClient, TarnPool } from './internals.js'
 
@@ -23,11 +23,13 @@ export function ignoredPatchesOf(client: KnexClient, pool: TarnPool): IgnoredHoo
   // Lucid replaces the method only to connect with `getRuntimeConnectionSettings`.
   const connecting = client.getRuntimeConnectionSettings ? [] : ['acquireRawConnection', '_acquireOnlyConnection']
 
+  // A patch of `acquire` for all pools is taken for a tracer's, which passes its context on there.
   return [
-    ...ofEarlierPool(['acquire', 'release'], PATCH_LATER),
-    ...ofClient(connecting, USE_AFTER_CREATE),
-    ...ofClient(client.searchPath ? [] : ['setSchemaSearchPath'], USE_AFTER_CREATE),
-    ...ofPool(['creator'], USE_AFTER_CREATE),
+    ...ofEarlierPool(['acquire'], PATCH_LATER, { setsUp: Object.hasOwn(pool, 'acquire') }),
+    ...ofEarlierPool(['release'], PATCH_LATER),
+    ...ofClient(connecting, USE_AFTER_CREATE, SETS_UP),
+    ...ofClient(client.searchPath ? [] : ['setSchemaSearchPath'], USE_AFTER_CREATE, SETS_UP),
+    ...ofPool(['creator'], USE_AFTER_CREATE, SETS_UP),
     ...ofClient(['validateConnection', 'destroyRawConnection'], CLOSED_BY_TIDEMARK),
     ...ofPool(['validate', 'destroyer'], CLOSED_BY_TIDEMARK),
   ]

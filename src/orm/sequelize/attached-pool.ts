@@ -1,11 +1,11 @@
 import type { EventEmitter } from 'node:events'
 import type { Attachment } from '../attach/attachment.js'
 import { hintPrimary } from '../attach/hint-primary.js'
-import { laterPatchesOf, watchHooks } from '../attach/ignored-hooks.js'
+import { watchHooks } from '../attach/ignored-hooks.js'
 import { wrapMethod } from '../attach/wrap-method.js'
 import { connectionError } from './connection-error.js'
 import { type Pool, primaryPoolOf, type Sequelize, type SequelizeConnection } from './internals.js'
-import { ignoredHooksOf, POOL_METHODS } from './sequelize-hooks.js'
+import { allPoolsOf, ignoredHooksOf, laterHooksOf, ownPoolsOf } from './sequelize-hooks.js'
 
 /** Takes the place of Sequelize's pool. That one closes when the queries that have already asked it for a connection are done. */
 export class AttachedPool implements Pool {
@@ -30,15 +30,15 @@ export class AttachedPool implements Pool {
     this.#attachment = attachment
     if (manager.config.replication) Object.defineProperties(this, { read: { value: this }, write: { value: this } })
 
-    const earlierPools = [...new Set([manager.pool, ...ownPoolsOf(manager.pool)])]
-    const ignored = ignoredHooksOf(sequelize, earlierPools)
+    const earlierPools = allPoolsOf(sequelize)
+    const ignored = ignoredHooksOf(sequelize)
 
     this.#own = manager.pool
     const closing = ownPoolsOf(manager.pool).map(pool => pool.drain().then(() => pool.destroyAllNow()))
     this.#ownClosed = Promise.allSettled(closing)
     for (const pool of ownPoolsOf(manager.pool)) this.#answerFor(pool, pool === manager.pool.write)
 
-    const laterPatches = earlierPools.flatMap(pool => laterPatchesOf("Sequelize's pool", pool, POOL_METHODS))
+    const laterPatches = earlierPools.flatMap(laterHooksOf)
     this.#checkHooks = watchHooks([...ignored, ...laterPatches], attachment)
   }
 
@@ -131,9 +131,4 @@ export class AttachedPool implements Pool {
 /** Only Tidemark's connections have this method. */
 function isRouted(connection: SequelizeConnection): boolean {
   return 'release' in connection
-}
-
-/** With `replication`, the methods of the outer pool call `connectionManager.pool`, which is no longer theirs. */
-function ownPoolsOf(pool: Pool & { readonly read?: Pool; readonly write?: Pool }): Pool[] {
-  return pool.read && pool.write ? [pool.read, pool.write] : [pool]
 }

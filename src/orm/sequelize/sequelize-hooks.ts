@@ -1,12 +1,30 @@
 import { copyInstance } from '../../core/support/copy-instance.js'
-import { CLOSED_BY_TIDEMARK, type IgnoredHook, PATCH_LATER, patchesOf } from '../attach/ignored-hooks.js'
+import { CLOSED_BY_TIDEMARK, type IgnoredHook, laterPatchesOf, PATCH_LATER, patchesOf, SETS_UP } from '../attach/ignored-hooks.js'
 import { isDefinedIn, ownersOf } from '../attach/original-methods.js'
 import { type Pool, primaryPoolOf, type Sequelize } from './internals.js'
 
-export const POOL_METHODS = ['acquire', 'release', 'destroy']
+const RETURNING_METHODS = ['release', 'destroy']
 
-/** The hooks that only Sequelize's own `pools` call. Call it before those are replaced. */
-export function ignoredHooksOf(sequelize: Sequelize, pools: readonly Pool[]): IgnoredHook[] {
+/** With `replication`, the methods of the outer pool call `connectionManager.pool`, which is no longer theirs after `attach()`. */
+export function ownPoolsOf(pool: Pool & { readonly read?: Pool; readonly write?: Pool }): Pool[] {
+  return pool.read && pool.write ? [pool.read, pool.write] : [pool]
+}
+
+/** Each pool that the application may have a reference to. */
+export function allPoolsOf({ connectionManager: { pool } }: Sequelize): Pool[] {
+  return [...new Set([pool, ...ownPoolsOf(pool)])]
+}
+
+/** The patches that are applied from now on to a pool that Sequelize no longer uses. */
+export function laterHooksOf(pool: Pool): IgnoredHook[] {
+  return [
+    ...laterPatchesOf("Sequelize's pool", pool, ['acquire'], SETS_UP),
+    ...laterPatchesOf("Sequelize's pool", pool, RETURNING_METHODS),
+  ]
+}
+
+/** The hooks that only Sequelize's own pools call. Call it before those are replaced. */
+export function ignoredHooksOf(sequelize: Sequelize): IgnoredHook[] {
   const manager = sequelize.connectionManager
   const classes = [...ownersOf(manager, 'constructor').slice(0, -1), primaryPoolOf(manager)]
   const isOriginal = (method: unknown) => isDefinedIn(classes, method)
@@ -19,8 +37,13 @@ export function ignoredHooksOf(sequelize: Sequelize, pools: readonly Pool[]): Ig
   }))
 
   return [
-    ...pools.flatMap(pool => patchesOf("Sequelize's pool", copyInstance(pool, {}), isOriginal)(POOL_METHODS, PATCH_LATER)),
-    ...ofManager(['_connect'], 'Set up connections in the hook afterConnect'),
+    ...allPoolsOf(sequelize).flatMap(pool => {
+      const ofPool = patchesOf("Sequelize's pool", copyInstance(pool, {}), isOriginal)
+      // A patch of `acquire` for all pools is taken for a tracer's, which passes its context on there.
+      const setsUp = Object.hasOwn(pool, 'acquire')
+      return [...ofPool(['acquire'], PATCH_LATER, { setsUp }), ...ofPool(RETURNING_METHODS, PATCH_LATER)]
+    }),
+    ...ofManager(['_connect'], 'Set up connections in the hook afterConnect', SETS_UP),
     ...ofManager(['validate', '_validate', 'disconnect', '_disconnect'], CLOSED_BY_TIDEMARK),
     ...disconnectHooks,
   ]

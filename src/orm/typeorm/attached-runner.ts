@@ -19,14 +19,20 @@ const ATTACHED = Symbol('the attached runner')
 export class AttachedRunner {
   /** When the runner's reads stay on the primary. Set it before the runner connects. */
   onPrimary: 'always' | 'outside-transactions' | undefined
+  /** Set if `dataSource.query()` has made the runner for one text, and so releases it right after that text. */
+  lone: { readonly text: unknown; readonly refusalOf: (text: string) => Error | undefined } | undefined
   readonly #runner: QueryRunner
   #hasConnected = false
   #running = 0
   #onIdle: (() => void) | undefined
 
+  static isKnown(runner: QueryRunner): boolean {
+    return Object.hasOwn(runner, ATTACHED)
+  }
+
   /** A test library may return the same runner for every query. */
   static of(runner: QueryRunner): AttachedRunner {
-    return Object.hasOwn(runner, ATTACHED) ? Reflect.get(runner, ATTACHED) : new AttachedRunner(runner)
+    return AttachedRunner.isKnown(runner) ? Reflect.get(runner, ATTACHED) : new AttachedRunner(runner)
   }
 
   private constructor(runner: QueryRunner) {
@@ -36,8 +42,17 @@ export class AttachedRunner {
     // An application's test may have replaced `createQueryRunner()` with a stub, whose runner has only some methods.
     if (!runner.connect || !runner.query || !runner.stream) return
     wrapMethod(runner, 'connect', async connect => this.#follow(await connect()))
-    wrapMethod(runner, 'query', query => this.#count(query()))
+    wrapMethod(runner, 'query', (query, text) => this.#count(this.#refuseIfLone(text) ?? query()))
     wrapMethod(runner, 'stream', stream => this.#count(stream()))
+  }
+
+  /** Other texts come from subscribers and patches, which may set a tenant for the lone one. */
+  #refuseIfLone(text: unknown): Promise<never> | undefined {
+    const { lone } = this
+    if (typeof text !== 'string' || lone?.text !== text || this.#runner.isTransactionActive) return undefined
+
+    const refusal = lone.refusalOf(text)
+    return refusal && Promise.reject(refusal)
   }
 
   async #count(started: Promise<unknown>): Promise<unknown> {

@@ -5,7 +5,7 @@
 
 import { EventEmitter } from 'node:events'
 import { setImmediate } from '../../core/support/timers.js'
-import type { IgnoredHook } from '../attach/ignored-hooks.js'
+import { type IgnoredHook, ownPatchOf } from '../attach/ignored-hooks.js'
 import { wrapMethod } from '../attach/wrap-method.js'
 import type { OwnPool } from './internals.js'
 
@@ -21,9 +21,9 @@ export function listeningPool<Pool extends EventEmitter>(own: Pool | undefined, 
   return own === undefined || handedOver.has(own) ? latest : own
 }
 
-/** A patch calls the driver's own method, so it cannot be moved. A tracer may have patched the successor too. */
-export function lostPatchesOf({ pool, methods, successor }: OwnPool): string[] {
-  return methods.filter(name => Object.hasOwn(pool, name) && !Object.hasOwn(successor(), name))
+/** A patch calls the driver's own method, so it cannot be moved. Call it before the handover, which replaces the methods. */
+export function earlierPatchesOf({ pool, methods }: OwnPool): IgnoredHook[] {
+  return methods.flatMap(name => ownPatchOf("TypeORM's pool", pool, name, { setsUp: name !== 'end' }))
 }
 
 /** A replica's listener may make its connection read-only, so it must not run on every server as the primary's do. */

@@ -1,12 +1,9 @@
 import type { Attachment } from '../attach/attachment.js'
-import { type IgnoredHook, laterPatchesOf, watchHooks } from '../attach/ignored-hooks.js'
+import { type IgnoredHook, laterPatchesOf, SETS_UP, watchHooks } from '../attach/ignored-hooks.js'
 import type { ReadSettings } from '../attach/member.js'
 import { wrapMethod } from '../attach/wrap-method.js'
-import { handOverPool, lostPatchesOf } from './hand-over-pool.js'
+import { earlierPatchesOf, handOverPool } from './hand-over-pool.js'
 import type { Driver, DriverAccess, OwnPool } from './internals.js'
-
-const describeLostPatch = (method: string) =>
-  `the method ${method} of TypeORM's pool was replaced before attach(), and that replacement no longer runs. Call attach() before initialize()`
 
 export interface Takeover {
   readonly driver: Driver
@@ -47,7 +44,7 @@ function redirect(takeover: Takeover): Redirected {
   const { driver, access, attachment } = takeover
   const ownPools = access.pools()
   const ownFields = Object.fromEntries(access.poolFields.map(name => [name, Reflect.get(driver, name)]))
-  const ignored = access.ignoredHooks()
+  const ignored = [...ownPools.flatMap(earlierPatchesOf), ...access.ignoredHooks()]
 
   const undoRedirect = access.redirect(attachment)
   const undo = () => {
@@ -58,16 +55,19 @@ function redirect(takeover: Takeover): Redirected {
 }
 
 function handOver({ driver, attachment, read, ownPools, ignored }: Redirected): void {
-  for (const method of new Set(ownPools.flatMap(lostPatchesOf))) attachment.log.warn(describeLostPatch(method))
   const endOwnPools = ownPools.map(handOverPool)
 
   // TypeORM calls only the first method, which checks out a connection.
-  const laterPatches = ownPools.flatMap(({ pool, methods }) => laterPatchesOf("TypeORM's pool", pool, methods.slice(0, 1)))
+  const laterPatches = ownPools.flatMap(({ pool, methods }) =>
+    laterPatchesOf("TypeORM's pool", pool, methods.slice(0, 1), SETS_UP),
+  )
   const checkHooks = watchHooks([...ignored, ...laterPatches], attachment)
-  wrapMethod(driver, 'createQueryRunner', create => {
-    checkHooks()
-    return create()
-  })
+  for (const method of ['obtainMasterConnection', 'obtainSlaveConnection'] as const) {
+    wrapMethod(driver, method, async obtain => {
+      checkHooks()
+      return obtain()
+    })
+  }
 
   followConnection(driver, attachment, read, endOwnPools)
 }

@@ -8,7 +8,8 @@ import type { Connection } from '../../../src/orm/attach/orm-engine.js'
  * - `sets up`: what the hook sets on a new connection holds on each server, and after a reset.
  * - `sets tenant`: what the hook sets for its caller holds for that caller's query.
  * - `runs`: the hook is called, and replicas still serve.
- * - `logged`, `refused`: a warning or the error of `attach()` names the hook.
+ * - `logged`: a warning names the hook.
+ * - `refused`: an error names the hook, either that of `attach()` or that of each later query.
  */
 export type Verdict = 'sets up' | 'sets tenant' | 'runs' | 'logged' | 'refused'
 

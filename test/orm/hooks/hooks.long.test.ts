@@ -3,11 +3,12 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { describeEachEngine, expectOnReplica, inSession, type Servers } from '../servers.js'
 import { testHabits } from './habits.js'
-import type { Hook, HookTable, Use, Verdict } from './hook-table.js'
+import { type Hook, type HookTable, member, type Use, type Verdict } from './hook-table.js'
 import { testKnexEvents } from './knex-events.js'
 import { knexHooks } from './knex-hooks.js'
 import { testLostWrite } from './lost-write.js'
 import { poolHooks } from './pool-hooks.js'
+import { testRemembering } from './remembering.js'
 import { sequelizeHooks } from './sequelize-hooks.js'
 import { typeormHooks } from './typeorm-hooks.js'
 
@@ -73,9 +74,17 @@ function testHooks<Orm>(servers: Servers, table: HookTable<Orm>): void {
 
     if (when === 'before') await hook.add?.(orm, use)
     const attaching = table.attach(orm, servers.options({ logger: { warn } }))
-    if (verdict === 'refused') return await expect(attaching).rejects.toThrow(lastWord)
+    if (verdict === 'refused' && when === 'before') {
+      await expect(attaching).rejects.toThrow(lastWord)
+      return expect(await noonsOf(orm)).toEqual(expected)
+    }
+
     const db = await attaching
     if (when === 'after') await hook.add?.(orm, use)
+    if (verdict === 'refused') {
+      for (const _ of [1, 2]) await expect(noonsOf(orm)).rejects.toThrow(lastWord)
+      return
+    }
 
     expect(await noonsOf(orm)).toEqual(expected)
     if (verdict === 'logged') return expect(lines).toEqual([expect.stringContaining(lastWord)])
@@ -86,6 +95,17 @@ function testHooks<Orm>(servers: Servers, table: HookTable<Orm>): void {
     expect(lines).toEqual([])
   })
 
+  const refused = rows.filter(([, , verdict, { after }]) => verdict === 'refused' && after === 'sets tenant')
+  test.for(refused)("%s is not refused if it is a tracer's", async ([name, , , hook]) => {
+    const { orm, use } = await create(hook, 'runs')
+    await hook.add?.(orm, use)
+    Object.assign(member(orm as object, name), { __wrapped: true })
+    await table.attach(orm, servers.options())
+
+    expect(await noonsOf(orm)).toHaveLength(2)
+  })
+
+  describe('a hook that remembers', () => testRemembering(servers, table))
   describe('habits', () => testHabits(servers, table))
 }
 

@@ -29,9 +29,9 @@ const HOOKS: Hook<Knex>[] = [
   })),
   ...['destroyRequest', 'destroySuccess'].map(event => ({ ...onPool(event), ...always('logged') })),
 
-  { name: 'client.pool.acquire', add: patchAcquire, before: 'logged', after: 'sets tenant' },
+  { name: 'client.pool.acquire', add: patchAcquire, before: 'refused', after: 'sets tenant' },
   { ...onArgument('client.pool.release'), before: 'logged', after: 'runs' },
-  { ...onResult('client.pool.creator'), ...always('logged') },
+  { ...onResult('client.pool.creator'), ...always('refused') },
   { ...onArgument('client.pool.validate'), ...always('logged') },
   { ...onArgument('client.pool.destroyer'), ...always('logged') },
 
@@ -39,15 +39,15 @@ const HOOKS: Hook<Knex>[] = [
   { ...onArgument('client.query'), ...always('sets tenant') },
   { ...onArgument('client._query'), ...always('sets tenant') },
   { ...onArgument('client.releaseConnection'), ...always('runs') },
-  { ...onResult('client.acquireRawConnection'), before: 'refused', after: 'logged' },
+  { ...onResult('client.acquireRawConnection'), ...always('refused') },
   { ...onArgument('client.validateConnection'), ...always('logged') },
   { ...onArgument('client.destroyRawConnection'), ...always('logged') },
 ]
 
 const OF_POSTGRES: Hook<Knex>[] = [
-  { ...onResult('client._acquireOnlyConnection'), ...always('logged') },
-  { ...onArgument('client.setSchemaSearchPath'), ...always('logged') },
-  { ...onResult('client.constructor.prototype.acquireRawConnection'), before: 'logged' },
+  { ...onResult('client._acquireOnlyConnection'), ...always('refused') },
+  { ...onArgument('client.setSchemaSearchPath'), ...always('refused') },
+  { ...onResult('client.constructor.prototype.acquireRawConnection'), before: 'refused' },
 ]
 
 export function knexHooks({ engine, login }: Servers): HookTable<Knex> {

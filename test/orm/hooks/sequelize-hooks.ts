@@ -22,13 +22,13 @@ const HOOKS: Hook<Sequelize>[] = [
   { ...onHook('beforeDisconnect'), before: 'refused', after: 'logged' },
   { ...onHook('afterDisconnect'), before: 'refused', after: 'logged' },
 
-  { ...onResult('connectionManager.pool.acquire'), before: 'logged', after: 'sets tenant' },
+  { ...onResult('connectionManager.pool.acquire'), before: 'refused', after: 'sets tenant' },
   { ...onArgument('connectionManager.pool.release'), before: 'logged', after: 'runs' },
 
   { ...onResult('connectionManager.getConnection'), ...always('sets tenant') },
   { ...onArgument('connectionManager.releaseConnection'), ...always('runs') },
   { ...onResult('connectionManager.connect'), ...always('sets up') },
-  { ...onResult('connectionManager._connect'), ...always('logged') },
+  { ...onResult('connectionManager._connect'), ...always('refused') },
   { ...onArgument('connectionManager.validate'), ...always('logged') },
   { ...onArgument('connectionManager.disconnect'), ...always('logged') },
 ]
@@ -38,7 +38,7 @@ export function sequelizeHooks({ engine, login }: Servers): HookTable<Sequelize>
   const config = () => ({ replication: { write: loginOf(), read: [loginOf(REPLICA)] } })
 
   return {
-    hooks: [...HOOKS, { ...onResult('connectionManager.pool.read.acquire'), config, before: 'logged', after: 'sets tenant' }],
+    hooks: [...HOOKS, { ...onResult('connectionManager.pool.read.acquire'), config, before: 'refused', after: 'sets tenant' }],
     create: more => new Sequelize({ dialect: engine, ...loginOf(), logging: false, ...more }),
     attach,
     query: (orm, text) => orm.query(text, text.startsWith('SELECT') ? { type: QueryTypes.SELECT } : {}),

@@ -50,7 +50,7 @@ const ofPostgres = (config: () => object): Hook<DataSource>[] => [
   { ...onNewConnection('driver.master', 'connect'), ...always('sets up'), habits: true },
   { ...onEvent('driver.master', 'acquire'), ...always('sets tenant'), habits: true },
   { ...onEvent('driver.master', 'release'), ...always('runs') },
-  { ...onCallback('driver.master.connect'), before: 'logged', after: 'sets tenant' },
+  { ...onCallback('driver.master.connect'), before: 'refused', after: 'sets tenant' },
 
   { ...onNewConnection('driver.slaves.0', 'connect'), config, ...always('logged') },
   { ...onEvent('driver.slaves.0', 'acquire'), config, ...always('sets tenant') },
@@ -60,9 +60,9 @@ const ofMysql = (config: () => object): Hook<DataSource>[] => [
   { ...onNewConnection('driver.pool', 'connection'), ...always('sets up'), habits: true },
   { ...onEvent('driver.pool', 'acquire'), ...always('sets tenant') },
   { ...onEvent('driver.pool', 'release'), ...always('runs') },
-  { ...onCallback('driver.pool.getConnection'), before: 'logged', after: 'sets tenant' },
+  { ...onCallback('driver.pool.getConnection'), before: 'refused', after: 'sets tenant' },
 
-  { ...onCallback('driver.poolCluster.getConnection'), config, before: 'logged', after: 'sets tenant' },
+  { ...onCallback('driver.poolCluster.getConnection'), config, before: 'refused', after: 'sets tenant' },
   { ...onEvent('driver.poolCluster._nodes.SLAVE0.pool', 'acquire'), config, before: 'logged' },
 ]
 

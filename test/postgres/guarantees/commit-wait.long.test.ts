@@ -258,14 +258,14 @@ test('nothing is held inside a transaction, nor after reads and settings', async
 })
 
 test.each([
-  ["SELECT set_config('app.tenant', '7', false)", 0],
+  ["SELECT set_config('app.tenant', '7', false), current_setting('app.tenant')", 0],
   ['SELECT pg_advisory_unlock_all(); CLOSE ALL; UNLISTEN *; RESET ALL', 0],
   ["SELECT pg_advisory_unlock(hashtext('job'))", 0],
   ["/* tenant */ SET app.tenant = '7'; SHOW app.tenant", 0],
-  ["SELECT set_config('app.tenant', add_item($1)::text, false)", 3],
+  ["SELECT set_config('app.tenant', add_item($1)::text, true)", 3],
   [`RESET ALL; ${ADD}`, 3],
   ['SELECT pg_advisory_xact_lock(1)', 3],
-  ['LISTEN items', 3],
+  ['LISTEN items; UNLISTEN others', 3],
 ])('%s is held %i times: on the pool, on a client and in a transaction', async (text, expected) => {
   const client = await writer.pool.connect()
   onTestFinished(() => client.release())

@@ -26,6 +26,8 @@ export interface Statement {
   readonly reason: string
   /** Whether the text may change data, also by a stored function. */
   readonly mayWrite: boolean
+  /** @internal Whether the text's only purpose is state that a reset removes. Default false. */
+  readonly onlyLeavesState?: boolean | undefined
   /** Whether the text touches no row and takes no lock: SET, USE, `RELEASE_LOCK()` and the like. Default false. */
   readonly onlyChangesSession?: boolean
   /** @internal Whether the text changes no data, although it may take a lock or leave state. Default false. */

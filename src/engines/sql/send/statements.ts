@@ -30,6 +30,7 @@ import { BeginDeferral } from './begin-deferral.js'
 import { DryRunRefusals } from './dry-run-refusals.js'
 import { FrequentWrites } from './frequent-writes.js'
 import { answerLagCheck } from './lag-check.js'
+import { loneStateRefusal, type StateFacts } from './lone-state.js'
 import { countIfMoved } from './moved-reads.js'
 import { OpenWork } from './open-work.js'
 import type { Opening } from './opening.js'
@@ -78,6 +79,8 @@ export interface SqlStatementsOptions<T extends SqlTypes> {
   readonly tableScopes: boolean
 }
 
+const byExecutor = new WeakMap<object, Pick<SqlStatements<never>, 'loneRefusal'>>()
+
 export abstract class SqlStatements<T extends SqlTypes> {
   readonly executor: Executor<T['lease'], NodeOf<T>>
   abstract readonly classifier: Classifier<T['classified']>
@@ -103,6 +106,7 @@ export abstract class SqlStatements<T extends SqlTypes> {
   })
 
   constructor({ executor, opening, tableScopes }: SqlStatementsOptions<T>) {
+    byExecutor.set(executor, this as never)
     this.executor = executor
     this.opening = opening
     this.#tableScopes = tableScopes
@@ -146,6 +150,11 @@ export abstract class SqlStatements<T extends SqlTypes> {
     if (options?.on === undefined || (options.on === 'replica') === classified.standby) return classified
     const standby = options.on === 'replica' && !this.classifier.writesElsewhere?.(text)
     return { ...classified, standby, forced: standby }
+  }
+
+  /** @internal The error for a text whose connection is released right after it: see `lone-state.ts`. */
+  loneRefusal(text: string | undefined, classified: T['classified'] = this.classify(text)): Error | undefined {
+    return loneStateRefusal(this.stateFactsOf(classified, text), text, this.executor.log)
   }
 
   /** @internal What lets a plain transaction with these options begin on a replica. */
@@ -224,6 +233,11 @@ export abstract class SqlStatements<T extends SqlTypes> {
     return this.classifier.classify(text)
   }
 
+  /** For engines that may have to judge a text before they can parse it. */
+  protected stateFactsOf({ statement }: T['classified'], _text: string | undefined): StateFacts {
+    return statement
+  }
+
   /** Returns the error that the application gets for a failed read. */
   protected failed(error: unknown): unknown {
     return error
@@ -256,7 +270,7 @@ export abstract class SqlStatements<T extends SqlTypes> {
     const intercepted = this.intercept(input, values)
     if (intercepted !== undefined) return intercepted.then(answer => this.run(scope, answer, undefined, options, on))
     const classified = this.classify(text, options)
-    const refusal = refusalOf(classified, text, options)
+    const refusal = refusalOf(classified, text, options) ?? (on === undefined ? this.loneRefusal(text, classified) : undefined)
     if (refusal !== undefined) return Promise.reject(refusal)
 
     // A lag check of the replica pool leaves its session and its client's connection.
@@ -391,6 +405,11 @@ export abstract class SqlStatements<T extends SqlTypes> {
       return result
     })
   }
+}
+
+/** @internal For the adapters, whose ORMs check out a client for a single text. */
+export function loneRefusalOf(executor: object, text: string): Error | undefined {
+  return byExecutor.get(executor)?.loneRefusal(text)
 }
 
 /** Whether the application gets the rows of this input as they come, as with mysql2's events. */

@@ -8,6 +8,11 @@ export interface SqlStatement extends StatementFacts {
   readonly reason: string
   /** Whether the text leaves state on its connection: a setting, a lock, a temporary table. True in doubt. */
   readonly leavesState: boolean
+  /**
+   * @internal Whether the text's only purpose is state that a reset removes, such as a setting, a lock or a temporary table.
+   * Code that it calls does not count. Default false.
+   */
+  readonly onlyLeavesState?: boolean | undefined
   /** Whether the text touches no row and takes no lock, so that it has no replica to wait for. Default false. */
   readonly onlyChangesSession?: boolean
   /** @internal Whether the text changes no data, although it may take a lock or leave state. Default false. */

@@ -26,6 +26,9 @@ type Methods = Readonly<Record<Key, Method>> & { readonly release: (error?: Erro
 export interface Borrower {
   readonly notified: Notified
   readonly outlivesConnection: boolean
+  /** Says whether the application must get {@link processID} in place of the connection's id. */
+  readonly idUse: { hidesId(): boolean }
+  readonly processID: number
   /** Called when the application learns the connection's id. */
   keepConnection(): void
 }
@@ -192,7 +195,9 @@ class LentClient {
 
   #get(key: Key): unknown {
     if (this.#isOwn(key)) return Reflect.get(this.#own, key, this.client)
-    if (key === 'processID') this.#borrower?.keepConnection()
+    const checkout = key === 'processID' ? this.#borrower : undefined
+    if (checkout?.idUse.hidesId()) return checkout.processID
+    checkout?.keepConnection()
     const value: unknown = Reflect.get(this.#connection, key)
     if (typeof value !== 'function') return value
     return this.#ofDriver.get(value as Method) ?? this.#onDriver(value as Method)

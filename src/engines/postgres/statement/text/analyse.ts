@@ -4,6 +4,7 @@ import { constantSettings } from './constant-settings.js'
 import { hintOf } from './hint.js'
 import { isLagCheck } from './lag-check.js'
 import { NameCollector } from './names.js'
+import { CURSOR_WITH_HOLD, onlyLeavesState } from './only-state.js'
 import { type Fields, parse } from './parser.js'
 import { ANY_USE, joined, LEAVES_ANYTHING, NO_USE } from './session-use.js'
 import type { Statement } from './statement.js'
@@ -51,8 +52,6 @@ const WITHOUT_DDL = /^(Insert|Update|Delete|Merge|Copy|Truncate|Lock|Notify|Vacu
 const WITHOUT_SNAPSHOT =
   /^(Transaction|Lock|VariableSet|VariableShow|ConstraintsSet|Fetch|Listen|Notify|Unlisten|CheckPoint)Stmt$/
 
-const CURSOR_WITH_HOLD = 0x20
-
 /**
  * Parses an SQL text and tells what it does: see `Statement`. Never throws. Call `loadParser()` first.
  * `StatementCache` keeps the results.
@@ -71,11 +70,13 @@ export function analyse(text: string): Statement {
   const last = parts.findLast(part => part.transactionAfter !== undefined)
   const named = hasNames ? namesOf(names) : NO_NAMES
   const showsReplication = kind === 'read' && isLagCheck(named)
+  const leavesState = names.leavesState || parts.some(part => part.leavesState)
 
   return {
     kind,
     reason: kind === 'read' ? '' : reasonOf(parsed.statements, names),
-    leavesState: names.leavesState || parts.some(part => part.leavesState),
+    leavesState,
+    onlyLeavesState: leavesState && onlyLeavesState(parsed.statements),
     changesReading: names.changesReading,
     showsSettings: names.showsSettings,
     ...settingsOf(parsed.statements, parts, names),

@@ -71,6 +71,8 @@ export interface Statement {
    * `set_config(…, true)` with constants, parameters, casts, and elements of a JSON array.
    */
   readonly onlySetsLocally: boolean
+  /** @internal Whether the text's only purpose is state that a reset removes. Default false. */
+  readonly onlyLeavesState?: boolean | undefined
   /** Whether the text touches no row and takes no lock: SET, `set_config()`, an unlock, a savepoint and the like. Default false. */
   readonly onlyChangesSession?: boolean
   /** @internal Whether the text changes no data, although it may take a lock or leave state. Default false. */
