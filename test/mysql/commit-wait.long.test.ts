@@ -25,7 +25,7 @@ const LOOK = 'SELECT node, (SELECT count(*) FROM items WHERE id = ?) AS n FROM h
 let ids = 0
 
 async function look(db: Tidemark, id: number): Promise<{ readonly node: string; readonly n: number }> {
-  const [rows] = await db.pool.promise().query(LOOK, [id])
+  const [rows] = await db.session().run(() => db.pool.promise().query(LOOK, [id]))
   return (rows as never[])[0]!
 }
 
@@ -106,7 +106,7 @@ describeEachFlavor('commit wait', flavor => {
       await db.pool.promise().query(`/* tidemark: primary */ ${LOOK}`, [id])
       expect((await connection.query(LOOK, [id]))[0]).toEqual([{ node: 'primary', n: 1 }])
     })
-    expect((await connection.query(LOOK, [id]))[0]).toEqual([{ node: 'primary', n: 1 }])
+    expect((await db.session().run(() => connection.query(LOOK, [id])))[0]).toEqual([{ node: 'primary', n: 1 }])
     connection.release()
   })
 

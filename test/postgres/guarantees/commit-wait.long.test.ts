@@ -96,7 +96,12 @@ async function prepare(db = reader): Promise<number> {
   return ++ids
 }
 
-const sees = async (id: number, db = reader) => (await db.pool.query('SELECT 1 FROM items WHERE id = $1', [id])).rowCount === 1
+/** Outside a session, the read would have `latest`. */
+async function sees(id: number, db = reader): Promise<boolean> {
+  const session = db.currentSession ?? db.session()
+  return (await session.run(() => db.pool.query('SELECT 1 FROM items WHERE id = $1', [id]))).rowCount === 1
+}
+
 const holds = ({ writes } = writer.stats()) => (writes.reached['commit-wait'] ?? 0) + (writes.unreached['commit-wait'] ?? 0)
 const fails = (work: Promise<unknown>) => expect(work).rejects.toThrow()
 
@@ -179,10 +184,12 @@ describe('another process sees what a response has revealed', () => {
     const id = await prepare()
     const client = await reader.pool.connect()
     onTestFinished(() => client.release())
-    await client.query('BEGIN READ ONLY')
-    await writer.pool.query(ADD, [id])
-    expect((await client.query('SELECT 1 FROM items WHERE id = $1', [id])).rowCount).toBe(1)
-    await client.query('COMMIT')
+    await reader.session().run(async () => {
+      await client.query('BEGIN READ ONLY')
+      await writer.pool.query(ADD, [id])
+      expect((await client.query('SELECT 1 FROM items WHERE id = $1', [id])).rowCount).toBe(1)
+      await client.query('COMMIT')
+    })
   })
 })
 
@@ -210,7 +217,7 @@ test('what the primary has shown stays visible to a checked-out client, and to a
   const client = await db.pool.connect()
   try {
     await client.query(`/* tidemark: primary */ ${text}`)
-    expect((await client.query(text)).rowCount).toBe(1)
+    expect((await db.session().run(() => client.query(text))).rowCount).toBe(1)
     await client.query('BEGIN')
     await db.session().run(async () => {
       const cursor = client.query(new Cursor(text))

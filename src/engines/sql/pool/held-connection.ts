@@ -344,6 +344,8 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
       reason: sent.reason ?? (hasOwnReason ? primaryReasonOf(sent, this.#statements.executor.cluster, true, text) : undefined),
       guarantee: options.guarantee ?? (scope === 'latest' || scope === 'commit-wait' ? scope : undefined),
       isOwn: isOwn || this.isSetting(classified),
+      side: options.side,
+      showsReplicatedRows: classified.showsReplicatedRows,
       canMove,
       isStream: isStream(sent.input),
       mayCommit: hasCommitWait ? this.mayCommit(classified, text) : undefined,

@@ -53,6 +53,8 @@ export interface SqlClassified {
    * count here. Default false.
    */
   readonly onlyReads?: boolean
+  /** @internal See `OrderFacts`. Default false. */
+  readonly showsReplicatedRows?: boolean
   /**
    * Whether the statement counts as a read for one reason alone: the application says so, by a hint or an option. On
    * the primary, it could write.
