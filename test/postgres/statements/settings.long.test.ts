@@ -2,6 +2,7 @@
 import pg from 'pg'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { type Tidemark, type TidemarkConfig, tidemark } from '../../../src/engines/postgres/index.js'
+import { differencesOf, sampleSettings } from '../../../src/engines/postgres/server/settings-sample.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { portOf, SECRET, until } from '../../support/database.js'
 import { PATIENCE_MS } from '../../support/patience.js'
@@ -85,6 +86,22 @@ test('a replica with another built-in setting serves nothing, from the first rea
   const { db, lines } = await open({ replicas: urlOf('replica-1', '-c timezone=Asia/Tokyo') })
   expect(await read(db, DAY)).toEqual({ role: 'primary', rows: await directly(DAY) })
   expect(lines).toEqual([expect.stringMatching(/timezone "Asia\/Tokyo", and the primary's "UTC"/)])
+})
+
+test('a replica serves current_setting() of each setting that is compared, and of no other', async () => {
+  const { db } = await open()
+  const sample = await onConnection(urlOf('primary'), client =>
+    sampleSettings(async text => (await client.query(text)).rows[0], []),
+  )
+  const withValue = (name: string, value: string) => ({ ...sample, listed: new Map([[name, value]]) })
+  const compared = [...sample.listed.keys()].filter(
+    name => differencesOf(withValue(name, 'a'), withValue(name, 'b')).grave.length > 0,
+  )
+  expect(compared).toContain('timezone')
+
+  const calls = [...compared, 'search_path', 'TimeZone'].map((name, at) => `current_setting('${name}') AS c${at}`)
+  await servedBy('replica', db, `SELECT ${calls.join()} FROM events`)
+  expect((await read(db, "SELECT current_setting('work_mem') FROM events")).role).toBe('primary')
 })
 
 test('a reload of one server takes the replica out, and that of the other brings it back', async () => {

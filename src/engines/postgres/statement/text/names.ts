@@ -1,5 +1,6 @@
 /** Finds the functions, operators, relations and types that a parsed SQL statement names. */
 import { STATEFUL } from './builtins.js'
+import { isComparedSetting } from './compared-settings.js'
 import type { Fields } from './parser.js'
 import { READING_SETTINGS } from './search-path.js'
 import type { Name, Target } from './statement.js'
@@ -196,7 +197,7 @@ export class NameCollector {
 
     if (name === 'current_setting') {
       const [setting] = argumentsOf(call.args, ['setting_name'])
-      this.showsSettings ||= !String(constant(setting, 'sval') ?? '').includes('.')
+      this.showsSettings ||= !isComparedSetting(String(constant(setting, 'sval') ?? ''))
     }
 
     if (STATEFUL.has(name)) this.leavesState = true
