@@ -75,6 +75,25 @@ describe('what a lagging replica does not know', () => {
     }
   })
 
+  test('the first rows of a materialized view: the primary answers, and replicas do once they have them', async () => {
+    const text = 'SELECT total FROM totals'
+    await cluster.query('primary', 'CREATE MATERIALIZED VIEW totals AS SELECT 7 AS total WITH NO DATA')
+    await cluster.caughtUp()
+    await whileReplicasLack('REFRESH MATERIALIZED VIEW totals', async () => {
+      await until(async () => {
+        const session = db.session()
+        expect((await session.query(text)).rows).toEqual([{ total: 7 }])
+        return session.lastOutcome!.reroutes > 0
+      }, 'a replica has refused the read')
+    })
+
+    await until(async () => {
+      const session = db.session()
+      await session.query(text)
+      return session.lastOutcome!.node.startsWith('replica')
+    }, 'a replica serves the view')
+  })
+
   test('a table', async () => {
     await whileReplicasLack('CREATE TABLE tags (body text)', async () => {
       // While the snapshot of the catalog does not know it, it goes to the primary anyway. The next one comes from there, and does.

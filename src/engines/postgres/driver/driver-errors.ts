@@ -139,11 +139,13 @@ export function isRefusedByStandby(error: unknown): boolean {
  * Whether the server refuses the statement because of its catalog: a column or a right is missing, or a column has
  * another type. Just after a migration a standby's catalog is out of date, and the primary may accept the statement.
  *
- * These are the errors of class 42, except syntax errors, and those about unknown schemas and enum values.
+ * These are the errors of class 42, except syntax errors, and those about unknown schemas, enum values, and
+ * materialized views that have not been populated.
  */
 export function isCatalogError(error: unknown): boolean {
   const { code, routine } = (error ?? {}) as CodedError
   if (!isServerError(error) || isRaised(error as CodedError)) return false
+  if (code === '55000') return routine === 'ExecOpenScanRelation'
   return (/^(42|3F)/.test(String(code)) && code !== '42601') || (code === '22P02' && routine === 'enum_in')
 }
 
