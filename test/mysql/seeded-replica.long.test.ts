@@ -156,10 +156,12 @@ describeFlavor('mariadb', 'a replica that was seeded from a dump after a failove
     expect((await statusOf(cluster, [PRIMARY, REPLICA])).findings).toEqual([])
   })
 
-  test('it serves although the primary’s gtid_slave_pos names a server that is in no binary log', async () => {
-    await cluster.query(PRIMARY, "SET GLOBAL gtid_slave_pos = '0-99-1'")
+  test.each([1, 5_000])('it serves although the primary’s gtid_slave_pos ends at %i of an old host', async number => {
+    await cluster.query(PRIMARY, `SET GLOBAL gtid_strict_mode = OFF, GLOBAL gtid_slave_pos = '0-99-${number}'`)
 
     await expectAuthorOnReplica()
+    await expectAuthorOnReplica({ guarantee: 'latest' })
+    expect((await statusOf(cluster, [PRIMARY, REPLICA])).findings.join()).not.toContain('0-99')
   })
 
   test('it counts as behind in a domain of which it has no trace, until the advice of status is followed', async () => {

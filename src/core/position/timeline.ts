@@ -50,6 +50,10 @@ export interface Observation {
    * promotion to the same `epoch` from a mere restart. Default: none, or not known.
    */
   readonly promotion?: string | undefined
+  /** @internal When a primary has started, in seconds on its own clock. Default: not reported in this answer. */
+  readonly startedAt?: number | undefined
+  /** @internal Who streams from a promoted server. Default: not reported in this answer. */
+  readonly senders?: Senders | undefined
   /** On the timeline `epoch` of `system`: the offset up to which readers of this node see all writes. `undefined`: not known. */
   readonly applied: bigint | undefined
   /** @internal Up to which offset replicas can have a primary's log. Default: `applied`. */
@@ -73,6 +77,15 @@ export interface Observation {
   readonly executed?: Executed | undefined
 }
 
+/** @internal The replication connections of a promoted server. `failover/followers.ts` says what they prove. */
+export interface Senders {
+  readonly count: number
+  /** How many of them were opened after the promotion. `undefined`: the user may not see that. */
+  readonly sincePromotion: number | undefined
+  /** The time of the last commit that the server has replayed, in seconds on the clock of the server that made it. */
+  readonly lastReplayedAt: number | undefined
+}
+
 /** A number for each origin of commits, such as a server's UUID. A missing origin counts as 0. */
 export type Vector = ReadonlyMap<string, bigint>
 
@@ -82,12 +95,16 @@ export interface Executed {
   readonly server: string
   /** The `server` from which this one replicates. Default: none, or not known. */
   readonly source?: string | undefined
+  /** @internal Whether the server is connected to `source` now. Default: it is not, or that is not known. */
+  readonly isReceiving?: boolean | undefined
   /** The origins under which this server numbers its own commits. The first is the usual one, and is always given. */
   readonly own: readonly string[]
   /** Readers see *every* commit up to these numbers. So a number after a gap does not count. */
   readonly applied: Vector
   /** Neither the server's readers nor its replicas have seen a greater number. This includes commits in flight. */
   readonly highest: Vector
+  /** @internal The origins that a primary has replicated in the past without logging them, so that it cannot pass them on. */
+  readonly unlogged?: readonly string[] | undefined
   /** Whether the server reports only the last number of each origin, so that a skipped commit does not show. Default false. */
   readonly hidesGaps?: boolean | undefined
 }

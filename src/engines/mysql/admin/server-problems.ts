@@ -63,7 +63,7 @@ const RESTING = warning(
 
 const BOTH_WRITABLE = warning(
   'is writable, and so is its source, which replicates from it',
-  'a running process keeps its primary, but a new one uses the server that is configured as primary, or else neither',
+  'processes use the server that is configured as primary. If there is none, a new process uses neither',
   'set read_only = ON on the passive server only',
 )
 
@@ -129,7 +129,7 @@ function problemsOf(facts: ServerFacts, status: ServerStatus, hasPrimary: boolea
     ...gaps(facts.row, all),
     ...(isPrimary || writers.length !== 1
       ? []
-      : [...missingDomains(facts.row, writers[0]!.row), ...missingOrigins(facts, writers[0]!)]),
+      : [...missingDomains(facts.row, writers[0]!.row), ...missingOrigins(facts, writers[0]!, all)]),
     ...otherBounds(facts.entries, status),
     ...(isPrimary
       ? relaxedFlushing(facts.settings)
@@ -234,11 +234,12 @@ function missingDomains(replica: Row, primary: Row): Problem[] {
 }
 
 /** Earlier primaries whose commits a MariaDB replica may have skipped. A log that names them settles the doubt for good. */
-function missingOrigins({ row, settings, logStart }: ServerFacts, primary: ServerFacts): Problem[] {
+function missingOrigins({ row, settings, logStart }: ServerFacts, primary: ServerFacts, all: readonly ServerFacts[]): Problem[] {
   const asPrimary = { isPrimary: true, group: primary.settings }
   if (refusalOf(primary.row, asPrimary) !== undefined) return []
   const ofPrimary = executedOf(primary.row, asPrimary)
-  const around = { isPrimary: false, group: settings, ofPrimary, logStart }
+  const servers = all.flatMap(each => sourceNameOf(each.row) ?? [])
+  const around = { isPrimary: false, group: settings, ofPrimary, servers, logStart }
   const doubtful = doubtfulOrigins(row, around)
   if (doubtful.length === 0) return []
 

@@ -99,6 +99,17 @@ describe('MariaDB', () => {
     expect(numbers(applied)).toEqual({ '0-5': 50n, '0-2': 115n })
   })
 
+  test.each([
+    ['an old host', '0-2-115', ['2', '3'], 500n],
+    ['a listed server', '0-2-115', ['2', '3', '77'], undefined],
+    ['a server that may be listed', '0-2-115', undefined, undefined],
+    ['a server of which the replica has a part', '0-77-50,0-2-115', ['2', '3'], 50n],
+  ])('what a replica has of an origin that the primary has not logged, if that is %s', (_, logged, servers, expected) => {
+    const migrated = executedOf({ ...mariadb('0-77-500', '0-2-120'), own: '0-2' }, PRIMARY)
+    const { applied } = executedOf(mariadb('0-2-115', logged), { ...REPLICA, ofPrimary: migrated, servers })
+    expect(applied.get('0-77')).toBe(expected)
+  })
+
   test('a promoted server keeps what it has replicated', () => {
     expect(numbers(executedOf(mariadb('0-1-100', '0-3-102', '0'), PRIMARY).applied)).toEqual({ '0-1': 100n, '0-3': 102n })
   })

@@ -13,10 +13,14 @@ export interface Surroundings {
   readonly isPrimary: boolean
   /** The server from which it replicates. */
   readonly source?: string | undefined
+  /** Whether it is connected to `source` now. */
+  readonly isReceiving?: boolean | undefined
   /** The answer to `GROUP`. */
   readonly group: Row
   /** The primary's last known GTIDs. */
-  readonly ofPrimary?: Pick<Executed, 'own' | 'highest'> | undefined
+  readonly ofPrimary?: Pick<Executed, 'own' | 'highest' | 'unlogged'> | undefined
+  /** The server IDs of all listed servers. `undefined` while one of them is not known. */
+  readonly servers?: readonly string[] | undefined
   /** Where the binary log of a MariaDB replica begins, if that is known. */
   readonly logStart?: LogStart | undefined
 }
@@ -40,14 +44,14 @@ export function refusalOf(row: Row, { isPrimary, group }: Surroundings): string 
 }
 
 export function executedOf(row: Row, around: Surroundings): Executed {
-  const { source, group } = around
+  const { source, isReceiving, group } = around
   if (isMariadb(row)) return ofMariadb(row, around)
   const executed = parseGtids(row.executed ?? '')
   const highest = raised(numbersOf(executed, 'highest'), numbersOf(parseGtids(row.owned ?? ''), 'highest'))
   const usual = group.group_replication_group_name || row.own!
   const tags = [...highest.keys()].filter(origin => origin.startsWith(`${usual}:`))
   // With parallel apply, the highest number may be visible before a lower one.
-  return { server: row.own!, source, own: [usual, ...tags], applied: numbersOf(executed, 'complete'), highest }
+  return { server: row.own!, source, isReceiving, own: [usual, ...tags], applied: numbersOf(executed, 'complete'), highest }
 }
 
 /** Whether `highest` includes all that readers have seen. A MariaDB replica tells that only by its own binary log. */
@@ -78,7 +82,7 @@ export function positionInAnswer(answer: unknown, incarnation: string): Position
  * last transaction of each domain. A domain is applied in order, so all its lower numbers are visible, too.
  */
 function ofMariadb(row: Row, around: Surroundings): Executed {
-  const { isPrimary, source, ofPrimary } = around
+  const { isPrimary, source, isReceiving, ofPrimary } = around
   const server = row.own!.split('-')[1]!
   const isOwn = (origin: string) => origin.endsWith(`-${server}`)
   const logged = numbersOf(parseGtids(row.logged ?? ''), 'highest')
@@ -90,14 +94,32 @@ function ofMariadb(row: Row, around: Surroundings): Executed {
     for (const known of [inLog, inherited]) {
       raised(applied, new Map(known.filter(([, end]) => end < number)))
     }
+    raised(applied, new Map(originsOfOldHosts(last, logged, around)))
   }
 
   const own = new Set([row.own!, ...[...logged.keys()].filter(isOwn)])
-  return { server, source, own: [...own], applied, highest: raised(logged, applied), hidesGaps: true }
+  const unlogged = isPrimary && source === undefined ? [...replicated.keys()].filter(origin => !logged.has(origin)) : undefined
+  return { server, source, isReceiving, own: [...own], applied, highest: raised(logged, applied), unlogged, hidesGaps: true }
 }
 
 /** An origin, and the number of its last transaction. */
 type End = readonly [origin: string, number: bigint]
+
+/**
+ * What a migration leaves in the primary's `gtid_slave_pos`: the last transaction of an old host, in the domain of the replica's
+ * last origin, `last`. Replication cannot deliver those rows, so the replica has them from its copy of the primary. The number
+ * may be above or below the primary's own, which can begin at 1 again.
+ *
+ * An earlier primary of this cluster looks the same if its successor runs without `log_slave_updates`, and a replica may lack
+ * its last commits. So an origin does not count if its server is listed, or if the replica has applied a part of it.
+ */
+function originsOfOldHosts(last: string, logged: Vector, { ofPrimary, servers }: Surroundings): End[] {
+  if (servers === undefined || !ofPrimary?.unlogged?.length || !ofPrimary.own.includes(last)) return []
+
+  const { unlogged, highest } = ofPrimary
+  const isOfOldHost = (origin: string) => unlogged.includes(origin) && !servers.includes(origin.split('-')[1]!)
+  return inDomainOf(last, highest).filter(([origin]) => isOfOldHost(origin) && !logged.has(origin))
+}
 
 /**
  * The primary's origins that may have ended before a replica's binary log began. The log of a replica that was seeded from a dump
@@ -138,7 +160,9 @@ export function doubtfulOrigins(row: Row, around: Surroundings): End[] {
   const logged = numbersOf(parseGtids(row.logged ?? ''), 'highest')
   return [...parseGtids(row.replicated ?? '')].flatMap(([last, { highest: number }]) => {
     const inLog = inDomainOf(last, logged)
-    const isDoubtful = (origin: End) => origin[0] !== last && origin[1] < number && !endsBeforeLog(origin, inLog, around)
+    const ofOldHosts = new Map(originsOfOldHosts(last, logged, around))
+    const isDoubtful = (origin: End) =>
+      origin[0] !== last && origin[1] < number && !ofOldHosts.has(origin[0]) && !endsBeforeLog(origin, inLog, around)
     return originsNotInLog(last, number, inLog, ofPrimary).filter(origin => !logged.has(origin[0]) && isDoubtful(origin))
   })
 }
