@@ -96,19 +96,48 @@ describeEachFlavor('two servers that replicate from each other, and a third repl
     expect(findings.filter(finding => finding.includes('set read_only = OFF on one of the two'))).toHaveLength(2)
   })
 
-  test('while both are writable, a process keeps its primary, and a new one uses only the configured primary', async () => {
+  test('while both are writable, the configured primary is the primary, and without one a process keeps its own', async () => {
     await switchToB()
-    const running = [await opened(), await openedWithNodes()]
+    const [configured, withNodes] = [await opened(), await openedWithNodes()]
     await servers.setReadOnly(A, 'OFF')
     onTestFinished(() => servers.setReadOnly(A, 'ON'))
 
-    for (const db of running) expect(await writerOf(db)).toBe(B)
+    expect(await writerOf(withNodes)).toBe(B)
     await servers.untilApplied(B, A)
+    expect(await writerOf(configured)).toBe(A)
     expect(await writerOf(await openedWithNodes())).toBe('none')
     expect(await writerOf(await opened())).toBe(A)
     await servers.untilApplied(A, B)
     const { findings } = await statusOf(servers.cluster)
     expect(findings.filter(finding => finding.includes('set read_only = ON on the passive server only'))).toHaveLength(2)
+  })
+
+  test('if both are always writable, a backup with read_only moves no running process, and afterwards all agree', async () => {
+    await servers.setReadOnly(B, 'OFF')
+    onTestFinished(() => servers.switchOver(B, A))
+    const running = await opened()
+    expect(await writerOf(running)).toBe(A)
+
+    await servers.setReadOnly(A, 'ON')
+    expect(await writerOf(running)).toBe('none')
+    expect(servers.nodeAt(await scalar(running.session(), READ, [ids - 1], { guarantee: 'latest' }))).toBe(A)
+    const startedMeanwhile = await opened()
+    expect(await writerOf(startedMeanwhile)).toBe(B)
+    expect(await scalar(running.session(), READ, [ids], { guarantee: 'latest' }).catch(() => 'fails')).toBeDefined()
+
+    await servers.untilApplied(B, A)
+    await servers.setReadOnly(A, 'OFF')
+    for (const db of [running, startedMeanwhile, await opened()]) expect(await writerOf(db)).toBe(A)
+  })
+
+  test('if both are always writable, a backup that stops the passive server’s replication moves no process', async () => {
+    await servers.setReadOnly(B, 'OFF')
+    const running = await opened()
+    await servers.cluster.query(B, 'STOP REPLICA')
+    onTestFinished(() => runAll(servers.cluster, B, 'SET GLOBAL read_only = ON', 'START REPLICA'))
+
+    expect(await writerOf(running)).toBe(A)
+    expect(await writerOf(await opened())).toBe(A)
   })
 
   test('an authority overrules the pair', async () => {

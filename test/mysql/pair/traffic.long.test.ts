@@ -93,8 +93,8 @@ describeEachFlavor('a pair under traffic from two processes', flavor => {
     const expectWritesOnlyOn = async (active: string, passive: string) => {
       const since = traffic.lastId
       await traffic.goOn()
-      // Otherwise the passive server itself would refuse a write that Tidemark sends there.
-      await servers.setReadOnly(passive, 'OFF')
+      // Otherwise the passive server itself would refuse a write that Tidemark sends there. A writable `A` would take over.
+      if (passive === B) await servers.setReadOnly(passive, 'OFF')
       await traffic.goOn()
       await servers.setReadOnly(passive, 'ON')
       await traffic.goOn()

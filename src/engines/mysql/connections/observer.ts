@@ -123,13 +123,22 @@ export class Observer {
 
   #surroundings({ role, incarnation }: Pick<Observation, 'role' | 'incarnation'>, facts: Facts): Surroundings {
     const isPrimary = role === 'primary'
+    const ofPrimary = this.#context.cluster.numbering?.term?.last.executed
     return {
       isPrimary,
       source: isPrimary && !facts.follows ? undefined : facts.source,
+      isReceiving: facts.isReceiving,
       group: facts.group,
-      ofPrimary: this.#context.cluster.numbering?.term?.last.executed,
+      ofPrimary,
+      servers: ofPrimary?.unlogged?.length ? this.#servers : undefined,
       logStart: this.#logStart.of(incarnation),
     }
+  }
+
+  /** See {@link Surroundings.servers}. */
+  get #servers(): readonly string[] | undefined {
+    const servers = this.#context.cluster.nodes.filter(({ balanced }) => !balanced).map(({ executed }) => executed?.server)
+    return servers.every(server => server !== undefined) ? servers : undefined
   }
 
   /** The filters of the server's channels, and of its binary log. `undefined`: the user may not ask. */
@@ -162,7 +171,7 @@ export class Observer {
     const { node, cluster, isDeclared, peers } = this.#context
     const isReplaced = (cluster.appointed ?? node) !== node || peers().some(peer => peer.node.role === 'primary')
     // A group chooses its own primary, and makes the others read-only.
-    if (isReplaced || follows || node.balanced || group.group_replication_group_name) {
+    if (isReplaced || (follows && !this.pair.isInMaintenance) || node.balanced || group.group_replication_group_name) {
       this.#primaryIn = undefined
       return false
     }
@@ -203,9 +212,14 @@ export class Observer {
     return this.#facts
   }
 
-  /** Whether no other node is the primary. */
+  /** Whether no other node is the primary. The active server of this server's pair gives way at its next poll. */
   async #hasNoRival(): Promise<boolean> {
-    const leads = (peer: Peer) => (peer.node.role === undefined ? peer.takesWrites(true) : peer.node.role === 'primary')
+    const own = this.pair.member!
+    const leads = async (peer: Peer) => {
+      const { node, pair } = peer
+      if (node.role !== undefined) return node.role === 'primary' && !pair.isActiveOver(own)
+      return (await peer.takesWrites(true)) && !pair.isPaused
+    }
     return !(await Promise.all(this.#context.peers().map(leads))).includes(true)
   }
 
@@ -224,6 +238,9 @@ export class Observer {
       const reasons = await Promise.all([this.pair.isActive(), isDeclared && this.#hasNoRival()])
       return reasons.includes(true) ? 'primary' : 'replica'
     }
+
+    await this.pair.awaitPartner()
+    if (this.pair.isPaused) return 'replica'
 
     const declared = peers().find(peer => peer.spec.declaredPrimary && peer.node.role !== 'replica')
     if (declared === undefined || this.#readOnlyIn === incarnation || (node === cluster.primary && node.role === 'primary'))

@@ -10,12 +10,17 @@
  * that, and a dead source says nothing. So if the active server fails, the passive one is promoted like any replica, by
  * stopping its replication.
  *
+ * **Both may be writable all the time,** and then `read_only` on the declared primary is for a backup, although it looks like a
+ * switchover. So a process that has had a primary switches only to a server that it has seen read-only, or has used before. A new
+ * process cannot know, and uses the other server meanwhile. All agree again afterwards, because the declared primary is the
+ * primary whenever it is writable. That also holds if the backup stops the passive server's replication instead.
+ *
  * **Two servers are never active at once in one process,** because the answer that makes one active shows the other read-only,
  * which ends that one's turn. A process that has not noticed a switchover yet sends its writes to a server that refuses them.
  *
  * **The active server stays** while it is writable, and has neither restarted nor changed its source. Otherwise the passive
- * server's failure, or its stopped replication, would end all writes. It also stays if both become writable, as a primary in use
- * does beside a stray. But it is an ordinary replica as soon as its source is promoted, or is no longer set to replicate from it.
+ * server's failure, or its stopped replication, would end all writes. It also stays if both become writable, unless the other
+ * is the declared primary. It is an ordinary replica as soon as its source is promoted, or is no longer set to replicate from it.
  *
  * **An active server is only a candidate.** `core/failover/choose-primary.ts` still decides between it and a promoted third
  * server, and the comparison of GTIDs reports writes that it had not applied when it took over.
@@ -26,7 +31,16 @@
 import type { Cluster } from '../../../core/cluster/cluster.js'
 import type { Node } from '../../../core/node/node.js'
 import type { Row } from '../server/internal-queries.js'
-import { isActiveBeside, type Member, mayBePassiveBeside, mayReplicateFrom, memberOf, replicatesFrom } from '../server/pair.js'
+import {
+  hasOwnCommits,
+  isActiveBeside,
+  type Member,
+  mayBePassiveBeside,
+  mayReplicateFrom,
+  memberOf,
+  replicateFromEachOther,
+  replicatesFrom,
+} from '../server/pair.js'
 import { incarnationOf } from '../server/positions.js'
 import type { Replication } from '../server/replication.js'
 
@@ -40,7 +54,7 @@ export interface PairPeer {
 
 export interface PairContext {
   readonly node: Node
-  readonly cluster: Pick<Cluster, 'appointed'>
+  readonly cluster: Pick<Cluster, 'appointed' | 'primary' | 'lineage'>
   peers(): readonly PairPeer[]
 }
 
@@ -52,6 +66,9 @@ export class PairWatch {
   /** Whether the monitor has rested since that answer, which may therefore be of any age. */
   #isOutdated = false
   #isActive = false
+  /** Whether this process has seen the server read-only, or as its primary. */
+  #mayTakeOver = false
+  readonly #awaitingAnswer: (() => void)[] = []
 
   constructor(context: PairContext) {
     this.#context = context
@@ -64,9 +81,11 @@ export class PairWatch {
     // The application's user may not see the channels that the monitor's user has seen.
     const member = memberOf(row, replication.hasChannel === undefined && before !== undefined ? before : replication)
     this.#isActive &&= member.isWritable && member.source === before?.source
+    this.#mayTakeOver ||= !member.isWritable || this.#context.cluster.primary === this.#context.node
     this.#member = member
     this.#incarnation = incarnation
     this.#isOutdated = false
+    for (const resolve of this.#awaitingAnswer.splice(0)) resolve()
   }
 
   rest(): void {
@@ -100,9 +119,57 @@ export class PairWatch {
     const answered = await this.#querySources(own)
     // Another connection may have brought a newer answer meanwhile.
     const latest = this.#member!
-    if (this.#isActive) this.#isActive = !this.#sourcesOf(latest).some(({ pair }) => hasLeft(pair.#member!, latest))
-    else this.#isActive = answered.some(({ pair }) => isActiveBeside(latest, pair.#member!))
+    const endsTurn = ({ node, pair }: PairPeer) =>
+      hasLeft(pair.#member!, latest) || (node.declaredPrimary && pair.#member!.isWritable)
+    if (this.#isActive) this.#isActive = !this.#sourcesOf(latest).some(endsTurn)
+    else this.#isActive = this.#mayBecomeActive && answered.some(({ pair }) => isActiveBeside(latest, pair.#member!))
     return this.#isActive
+  }
+
+  /** Whether this server is a primary only as the active server beside `source`. */
+  isActiveOver(source: Member): boolean {
+    return this.#isActive && this.#member!.source === source.server
+  }
+
+  /** Whether this read-only server has a writable partner that does not take over, as during a backup. */
+  get isInMaintenance(): boolean {
+    const own = this.#member!
+    const staysPassive = ({ pair }: PairPeer) =>
+      pair.#member!.isWritable && !pair.#mayBecomeActive && replicateFromEachOther(own, pair.#member!)
+    return this.#sourcesOf(own).some(staysPassive)
+  }
+
+  /**
+   * Whether this writable server, whose replication is stopped, is the passive partner of the writable declared primary. After a
+   * failover the two may have the same channels, but then this server has taken writes, and has all of the other's.
+   */
+  get isPaused(): boolean {
+    const own = this.#member!
+    const declared = this.#possiblePartner
+    const other = declared && !declared.pair.#isOutdated ? declared.pair.#member : undefined
+    if (other === undefined || !other.isWritable || !replicatesFrom(other, own) || !mayReplicateFrom(own, other)) return false
+    return this.#context.cluster.primary === declared!.node || !hasOwnCommits(own) || mayBePassiveBeside(own, other)
+  }
+
+  /**
+   * Resolves when {@link isPaused} has a recent answer of the declared primary, or that server has failed. It does not wait for
+   * the whole query, because the check of a new connection there may in turn wait for this server.
+   */
+  async awaitPartner(): Promise<void> {
+    const declared = this.#possiblePartner
+    if (declared === undefined) return
+    const { pair } = declared
+    if (pair.#member !== undefined && !pair.#isOutdated) return
+    await Promise.race([new Promise<void>(resolve => pair.#awaitingAnswer.push(resolve)), declared.refreshPair()])
+  }
+
+  get #possiblePartner(): PairPeer | undefined {
+    if (this.#context.node.balanced || this.#member!.hasChannel !== true) return undefined
+    return this.#peers.find(({ node }) => node.declaredPrimary && node.unanswered === 0)
+  }
+
+  get #mayBecomeActive(): boolean {
+    return this.#mayTakeOver || this.#context.cluster.lineage === undefined
   }
 
   /** Behind a balanced address, two answers may come from two servers. */
@@ -121,8 +188,9 @@ export class PairWatch {
    */
   async #querySources(own: Member): Promise<readonly PairPeer[]> {
     const sources = this.#sourcesOf(own)
+    const mayChange = !this.#isActive && this.#mayBecomeActive
     const mayMatter = ({ pair }: PairPeer) =>
-      pair.#isOutdated ? replicatesFrom(pair.#member!, own) : !this.#isActive && isActiveBeside(own, pair.#member!)
+      pair.#isOutdated ? replicatesFrom(pair.#member!, own) : mayChange && isActiveBeside(own, pair.#member!)
     const unknown = () => this.#peers.filter(({ pair }) => pair.#member === undefined)
     const peers = (sources.length > 0 ? sources.filter(mayMatter) : unknown()).filter(({ node }) => node.unanswered === 0)
 

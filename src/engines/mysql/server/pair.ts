@@ -48,6 +48,12 @@ export function mayBePassiveBeside(one: Member, other: Member): boolean {
   return other.isWritable && replicatesFrom(other, one) && mayReplicateFrom(one, other) && lacksCommitsOf(one, other)
 }
 
+/** Whether the server has ever taken a write itself. */
+export function hasOwnCommits({ row }: Member): boolean {
+  const { own, highest } = executedOf(row, { isPrimary: true, group: {} })
+  return own.some(origin => highest.has(origin))
+}
+
 /** Whether the GTIDs show that `writer` has taken a write that `server` has not applied. */
 function lacksCommitsOf(server: Member, writer: Member): boolean {
   if (writer.server === undefined) return false

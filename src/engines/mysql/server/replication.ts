@@ -17,6 +17,8 @@ export interface Replication {
   readonly source?: string | undefined
   /** Whether it is set to replicate, even if replication is stopped. `undefined`: the user may not ask. */
   readonly hasChannel?: boolean | undefined
+  /** Whether it is connected to `source` now. `undefined`: the user may not ask. */
+  readonly isReceiving?: boolean | undefined
   /** The row of `SHOW REPLICA STATUS`. */
   readonly status?: Row | undefined
   /** The filters of its channels. `undefined`: the user may not ask. */
@@ -52,6 +54,7 @@ export async function queryReplication(query: RunQuery, row: Row, isRefusal: (er
     follows: status !== undefined && runs(status),
     source: source && source !== '0' ? source : undefined,
     hasChannel: status !== undefined,
+    isReceiving: (status?.Replica_IO_Running ?? status?.Slave_IO_Running) === 'Yes',
     status,
     filters: filtersIn(channels),
   }
