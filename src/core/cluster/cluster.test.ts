@@ -468,9 +468,9 @@ describe('rule 8: there is one primary', () => {
       expect(primaryOf(cluster)).toEqual(['r1', T2])
     })
 
-    test('without other evidence, a primary that has restarted has been replaced', () => {
+    test('a restart of the primary is no evidence that it has been replaced', () => {
       const cluster = resumed(old({ incarnation: 'life 2' }), promoted())
-      expect(primaryOf(cluster)).toEqual(['r1', T2])
+      expect([cluster.primary, cluster.dispute]).toEqual([undefined, expect.stringMatching(/^p .* and r1 .* accept writes/)])
     })
 
     test('a silent primary is polled three times; an answer in between is no evidence either', () => {

@@ -210,7 +210,11 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
     return this.#renumbering
   }
 
+  /** The server to try while none is the primary. Not if its connection error would hide that another one was promoted. */
   #declared(): Node | undefined {
+    const { choice } = this.#context.cluster
+    if (choice.action === 'refuse' && choice.refusal.kind === 'still-followed') return undefined
+
     for (const [node, { spec }] of this.#context.nodes) if (spec.declaredPrimary && node.role !== 'replica') return node
     return undefined
   }

@@ -16,14 +16,16 @@ export type NoPrimaryReason =
   | { readonly kind: 'polling'; readonly node: Node }
   /** `witness` knows of a newer primary than `writers`. `newer`: that server, if it answers. */
   | { readonly kind: 'outdated'; readonly writers: readonly Claim[]; readonly witness: Node; readonly newer?: Claim | undefined }
+  /** `promoted` is the only writer that answers, but `standby` still streams from a server that does not. */
+  | { readonly kind: 'still-followed'; readonly promoted: Claim; readonly standby: Node; readonly silent: Node }
   /**
    * No evidence favours one of `writers`. `followed`: which of them the standbys follow (`unreported`: no replica names its
-   * source).
+   * source; `cascade`: they may have followed the promoted one since before its promotion).
    */
   | {
       readonly kind: 'split-brain'
       readonly writers: readonly Claim[]
-      readonly followed: 'none' | 'each' | 'either' | 'unreported'
+      readonly followed: 'none' | 'each' | 'either' | 'unreported' | 'cascade'
     }
 
 interface Findings {

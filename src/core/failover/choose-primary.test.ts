@@ -9,7 +9,9 @@ import type { Evidence } from './evidence.js'
 import { whyNoPrimary } from './why-refused.js'
 
 /** A server writes a timeline, or follows one. Timeline n began at the time 10 n. The last polls were at 100. */
-type Server = Partial<Pick<Claim, 'decided' | 'isStray' | 'restartedAt'> & Pick<Node, 'unanswered' | 'observedAt' | 'record'>> & {
+type Server = Partial<
+  Pick<Claim, 'decided' | 'isStray' | 'restartedAt' | 'senders'> & Pick<Node, 'unanswered' | 'observedAt' | 'record'>
+> & {
   readonly writes?: number
   readonly follows?: number
 }
@@ -48,6 +50,7 @@ const NEW = { writes: 2 }
 const SILENT = { ...OLD, unanswered: SILENT_AFTER }
 const RESTARTED = { ...OLD, restartedAt: 50 }
 const STRAY = { ...NEW, isStray: true }
+const WITH_CASCADE = { ...NEW, senders: { count: 1, sincePromotion: 0, lastReplayedAt: undefined } }
 const [OF_OLD, OF_NEW] = [{ follows: 1 }, { follows: 2 }]
 const decided = (server: Server, number = 1) => ({ ...server, decided: number })
 const STARTS = { starts: true } as const
@@ -70,6 +73,9 @@ test.for<[string, string, Server[], Process?]>([
   ['start: refuse outdated', 'a standby contradicts the decision', [decided(OLD), NEW, OF_NEW], STARTS],
   ['start: use a, b is a stray', 'after a rest, the primary is followed', [OLD, NEW, OF_OLD], RESTED],
   ['start: refuse split-brain', 'after a rest, its answer alone proves nothing', [OLD, NEW], RESTED],
+  ['start: refuse split-brain', 'after a rest, nor does its restart', [RESTARTED, NEW], RESTED],
+  ['start: refuse split-brain', 'only a cascading standby follows', [OLD, WITH_CASCADE, OF_NEW], STARTS],
+  ['start: use a', 'a standby outweighs a cascading one', [OLD, WITH_CASCADE, OF_OLD, OF_NEW], STARTS],
 
   ['decision: use b', 'another process has chosen the stray', [OLD, decided(STRAY)]],
   ['decision: use b, a is a stray', 'another process saw the old primary go on', [decided(NEW), decided(OLD, 2)]],
@@ -86,7 +92,7 @@ test.for<[string, string, Server[], Process?]>([
 
   ['failover: use b', 'the primary is silent', [SILENT, NEW]],
   ['failover: use b', 'the primary is back without a standby', [RESTARTED, NEW]],
-  ['failover: use b', 'the same after a rest', [RESTARTED, NEW], RESTED],
+  ['failover: use b', 'the primary is silent, and there is a cascading standby', [SILENT, WITH_CASCADE, OF_NEW]],
   ['failover: use c', 'the later of two promotions', [SILENT, NEW, { writes: 3 }]],
   ['failover: refuse split-brain', 'two promotions in no known order', [SILENT, NEW, NEW]],
   ['failover: renumber b', 'a second timeline 2', [{ ...SILENT, writes: 2 }, NEW]],
@@ -97,6 +103,7 @@ test.for<[string, string, Server[], Process?]>([
   ['incumbent: use a', 'the operator outweighs a standby', [decided(OLD, 1_000), NEW, OF_NEW]],
   ['incumbent: keep', 'it has missed two polls', [{ ...OLD, unanswered: 2 }, NEW]],
   ['incumbent: keep', 'a stray never takes over', [SILENT, STRAY]],
+  ['incumbent: keep', 'nor does a stray with a cascading standby', [SILENT, { ...WITH_CASCADE, isStray: true }, OF_NEW]],
   ['incumbent: refuse outdated', 'a standby follows an unknown server', [OLD, OF_NEW]],
 ])('%s (%s)', ([expected, , servers, process]) => {
   const choice = choosePrimary(evidenceOf(servers, process))

@@ -20,17 +20,19 @@
  * - A restarts, and B is promoted by accident in the same second. A stays if another standby still follows it. Writes may
  *   fail until the servers have confirmed that.
  * - A process starts while both take writes. It uses the stored decision, or else the server that standbys follow. Failing
- *   both, it writes to neither.
+ *   both, it writes to neither. B's own cascading standbys do not count (`followers.ts`).
+ * - A process starts while only B is reachable. It rejects writes for as long as a standby still streams from A.
  * - A process starts while only A is reachable, or after others chose A. It rejects writes for as long as a standby knows
  *   of a newer primary, because they would be lost.
- * - An idle process wakes, and chooses as if it had just started. If A has restarted beside B and there is no other
- *   evidence, it chooses B.
+ * - An idle process wakes, and chooses as if it had just started. A restart of A meanwhile proves nothing, because it may
+ *   have been long before the promotion.
  * - A second failover promotes a server that never followed B. B's writes are lost, and their sessions report that.
  *
  * **Order of reading.**
  *
  * 1. This file, from {@link choosePrimary} down. Its input is `evidence.ts`, and its result `choice.ts`.
  * 2. `claim.ts` and `claims.ts`: the servers that take writes. `gtid-claims.ts` lets the same rules work without timelines.
+ *    `followers.ts`: what their standbys prove.
  * 3. `succession.ts` keeps the evidence, and applies the choice. `why-refused.ts` explains it to the operator.
  *    `standing-choice.ts` skips the rules for an answer that cannot matter. Check its argument when a rule gets a new input.
  * 4. Four checks keep a node out of use: `system-check.ts`, `duplicate-nodes.ts`, `diverged-standby.ts` and
@@ -44,7 +46,7 @@
  *
  * - Neither of two servers has a standby, and no process has decided yet.
  * - Two timelines have one number, and either both seem to be followed, or their order is not known.
- * - A cascading standby is promoted by mistake. Its own standbys go with it, and speak for the wrong server.
+ * - A standby with standbys of its own is promoted by mistake, and nothing shows that they were not pointed at it.
  * - During a network partition, a process goes on with the side that it sees.
  */
 
@@ -64,7 +66,8 @@ import {
   witnessAgainst,
 } from './claim.js'
 import { type Evidence, isCandidate, isOperatorsChoice, isPromotedInDowntime, passedOverBy } from './evidence.js'
-import { isPointedAt, soleCommitter, standbyOfUnreachableSource } from './gtid-claims.js'
+import { mayHaveOnlyCascade, stillFollowed, withoutCascades } from './followers.js'
+import { isPointedAt, soleOfCluster, standbyOfUnreachableSource } from './gtid-claims.js'
 
 /**
  * The primary is *silent* after this many polls in a row without an answer. One is not enough: a primary may stall for a
@@ -124,33 +127,37 @@ function start(evidence: Evidence): Choice {
   const decided = writers.filter(claim => claim.decided >= witness.decided)
   if (decided.length === 0) return refuse('start', { kind: 'outdated', writers, witness })
 
-  const best = decided.length === 1 ? decided : decided.filter(claim => isFollowed(claim, nodes))
+  const oldest = newestOf(decided, ({ timelineId }) => -timelineId)!
+  const witnesses = withoutCascades(oldest, decided, nodes)
+  const best = decided.length === 1 ? decided : decided.filter(claim => isFollowed(claim, witnesses))
   if (best.length > 1) return refuse('start', { kind: 'split-brain', writers, followed: 'each' })
 
-  const one = best[0] ?? soleCommitter(decided)
-  if (one === undefined) {
-    const isUnreported =
-      witness.executed && !nodes.some(({ role, executed }) => role === 'replica' && executed?.source !== undefined)
-    return refuse('start', { kind: 'split-brain', writers, followed: isUnreported ? 'unreported' : 'none' })
-  }
+  const one = best[0] ?? soleOfCluster(decided)
+  if (one === undefined) return refuse('start', { kind: 'split-brain', writers, followed: whyUnfollowed(decided, nodes) })
+  if (decided.some(rival => rival !== one && mayHaveOnlyCascade(one, rival)))
+    return refuse('start', { kind: 'split-brain', writers, followed: 'cascade' })
 
   if (!isLive(one)) return refuse('start', { kind: 'unreachable', node: one.node })
   const elsewhere = standbyOfUnreachableSource(one, nodes)
   if (elsewhere !== undefined) return refuse('start', { kind: 'outdated', writers, witness: elsewhere })
-  return useUnlessOutdated('start', one, evidence)
+  return refuseIfStillFollowed('start', one, nodes) ?? useUnlessOutdated('start', one, evidence)
+}
+
+function whyUnfollowed(writers: readonly Claim[], nodes: readonly Node[]): 'none' | 'cascade' | 'unreported' {
+  if (writers.some(claim => isFollowed(claim, nodes))) return 'cascade'
+  const isReported = nodes.some(({ role, executed }) => role === 'replica' && executed?.source !== undefined)
+  return writers[0]!.seen.executed === undefined || isReported ? 'none' : 'unreported'
 }
 
 /**
  * A process has *rested* if it was idle or frozen, and polled no server. It does not know whether the primary was silent
- * meanwhile. So the primary's answer is no evidence against a promoted server, and the process chooses as at the start. If
- * that finds no primary, the rules for a restarted primary may still decide.
+ * meanwhile. So the primary's answer is no evidence against a promoted server, and the process chooses as at the start.
  */
 function startAfterRest(now: Running): Choice | undefined {
   const { hasRested, own, candidates } = now
   if (!hasRested || own === undefined || candidates.length === 0) return undefined
   const choice = start(now)
-  if (choice.action === 'use') return choice.claim === own ? { ...choice, strays: candidates } : choice
-  return candidates.some(claim => isPromotedInDowntime(claim, now)) ? undefined : choice
+  return choice.action === 'use' && choice.claim === own ? { ...choice, strays: candidates } : choice
 }
 
 /** Another server has a newer stored decision: another process has chosen it. So all processes agree in the end. */
@@ -166,7 +173,7 @@ function decision(now: Running): Choice | undefined {
 /** Somebody has pointed a standby at another server, so that server is meant to go on, even if it was a stray. */
 function followed(now: Running): Choice | undefined {
   const { inUse, own, live, nodes } = now
-  const later = followedAfter(inUse, live, nodes)
+  const later = followedAfter(inUse, live, withoutCascades(inUse, live, nodes))
   if (later.length > 0) return useSole('followed', later, 'either')
   const source = live.find(claim => claim !== own && claim.decided >= inUse.decided && isPointedAt(claim, inUse, nodes))
   return source && { ...use('followed', source), passedOver: passedOverBy(source, now) }
@@ -180,16 +187,20 @@ function restart(now: Running): Choice | undefined {
   const { own, candidates, nodes } = now
   const promoted = candidates.filter(claim => isPromotedInDowntime(claim, now))
   if (own === undefined || promoted.length === 0) return undefined
-  const stays = isStillPrimary(own, promoted, nodes)
+  const stays = isStillPrimary(own, promoted, withoutCascades(own, promoted, nodes))
   if (stays === undefined) return refuse('restart', { kind: 'polling', node: own.node })
   return stays ? { ...use('restart', own), strays: promoted } : undefined
 }
 
-/** The primary is silent, or was down. The server that was promoted last takes over, but never a stray. */
+/**
+ * The primary is silent, or was down. The server that was promoted last takes over, but never a stray. A process that has rested
+ * cannot tell a stray, because it has not seen whether the primary went on after the promotion. So it consults the standbys.
+ */
 function failover(now: Running): Choice | undefined {
   const isSilent = now.own === undefined && now.inUse.node.unanswered >= SILENT_AFTER
   const last = lastPromotedOf(now.candidates.filter(claim => isSilent || isPromotedInDowntime(claim, now)))
-  return last.length === 0 ? undefined : useSole('failover', last, 'none')
+  if (last.length === 0) return undefined
+  return (now.hasRested && refuseIfStillFollowed('failover', last[0]!, now.nodes)) || useSole('failover', last, 'none')
 }
 
 /** The primary in use stays. If it answers after another server's promotion, that server is a stray (`Succession.answered`). */
@@ -204,7 +215,8 @@ function incumbent(now: Running): Choice {
 function unlessLaterIsFollowed(choice: Choice, { claims, nodes }: Evidence): Choice {
   if (choice.action !== 'use') return choice
   const { claim, strays = [], passedOver = [] } = choice
-  const later = followedAfter(claim, claims.all.filter(isLive), nodes, [...strays, ...passedOver])
+  const live = claims.all.filter(isLive)
+  const later = followedAfter(claim, live, withoutCascades(claim, live, nodes), [...strays, ...passedOver])
   if (later.length === 0) return choice
   const instead = { ...useSole('followed', later, 'either'), strays, passedOver }
   return instead.action === 'use' ? { ...instead, overruled: claim } : instead
@@ -220,8 +232,13 @@ function withUniqueTimeline(choice: Choice, { inUse, claims }: Evidence): Choice
   return timelineId === undefined ? choice : { ...choice, action: 'renumber', timelineId }
 }
 
+function refuseIfStillFollowed(rule: Rule, promoted: Claim, nodes: readonly Node[]): Choice | undefined {
+  const found = stillFollowed(promoted, nodes)
+  return found && refuse(rule, { kind: 'still-followed', promoted, ...found })
+}
+
 function useUnlessOutdated(rule: Rule, claim: Claim, evidence: Evidence): Choice {
-  const witness = witnessAgainst(claim, evidence.nodes)
+  const witness = witnessAgainst(claim, withoutCascades(claim, evidence.claims.all, evidence.nodes))
   if (witness === undefined) return use(rule, claim)
   return refuse(rule, { kind: 'outdated', writers: [claim], witness, newer: primaryKnownTo(witness, claim, evidence) })
 }

@@ -4,7 +4,7 @@
  */
 
 import type { Node } from '../node/node.js'
-import { type Observation, splitTimeline } from '../position/timeline.js'
+import { type Observation, type Senders, splitTimeline } from '../position/timeline.js'
 
 /** The ID (`timelineId`) of a database system's first timeline. Each promotion begins a timeline with a higher ID. */
 export const FIRST_TIMELINE_ID = 1
@@ -58,6 +58,9 @@ export interface Claim {
   readonly standbyUntil: number | undefined
   /** The newest answer. */
   seen: Observation
+  /** The last `Observation.senders` and `Observation.startedAt`, which only some answers contain. */
+  senders: Senders | undefined
+  startedAt: number | undefined
   /** When the server gave its first answer after its last restart. Minus infinity: no restart was seen. */
   restartedAt: number
   /** Whether this server is a stray: somebody promoted it although the primary was still working. */
@@ -186,9 +189,14 @@ export function isLive({ node }: Claim): boolean {
  * With GTIDs, a replica names its source, and no timeline. The source may have been a primary before. So an answer
  * from before its present promotion says nothing about that promotion.
  */
-export function isFollowed({ lineage, node, before }: Claim, nodes: readonly Node[]): boolean {
+export function isFollowed(claim: Claim, nodes: readonly Node[]): boolean {
+  return followersOf(claim, nodes).length > 0
+}
+
+/** The standbys for which {@link isFollowed} is true. */
+export function followersOf({ lineage, node, before }: Claim, nodes: readonly Node[]): readonly Node[] {
   const isRecent = ({ executed, observedAt }: Node) => executed === undefined || observedAt >= before.at
-  return nodes.some(other => other !== node && other.role === 'replica' && upstreamOf(other) === lineage && isRecent(other))
+  return nodes.filter(other => other !== node && other.role === 'replica' && upstreamOf(other) === lineage && isRecent(other))
 }
 
 function upstreamOf({ executed, lineage }: Node): string | undefined {

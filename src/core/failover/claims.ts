@@ -81,6 +81,8 @@ export class Claims {
     if (known?.lineage === lineage && !isRebuilt) {
       if (hasRestarted) known.restartedAt = receivedAt
       known.seen = seen
+      known.senders = seen.senders ?? known.senders
+      known.startedAt = seen.startedAt ?? known.startedAt
       known.stored = decided
       known.decided = Math.max(known.decided, decided)
       return
@@ -93,6 +95,8 @@ export class Claims {
       timelineId,
       lineage,
       seen,
+      senders: seen.senders,
+      startedAt: seen.startedAt,
       before,
       since: receivedAt,
       standbyUntil: before.role === 'replica' ? before.at : undefined,

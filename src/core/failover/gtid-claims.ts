@@ -5,9 +5,10 @@
  * restarts. So an old primary that comes back and takes writes is older than the primary in use.
  */
 
+import { hasAll } from '../gtid/replica-gtids.js'
 import { type GtidSnapshot, numberIn } from '../gtid/term.js'
 import type { Node } from '../node/node.js'
-import { type Claim, FIRST_TIMELINE_ID, isFollowed, type KnownBefore, standbysOf } from './claim.js'
+import { type Claim, isFollowed, type KnownBefore, standbysOf } from './claim.js'
 
 /**
  * Whether a server that takes writes was promoted since it was last seen. `known`: its earlier claim. `inUse`: that of the
@@ -44,16 +45,30 @@ export function standbyOfUnreachableSource(claim: Claim, nodes: readonly Node[])
 }
 
 /**
- * Returns the configured primary if every other writable server is one of these:
- *
- * - A server without commits of its own. It may be a replica without `read_only`, whose source Tidemark may not query.
- * - A server that shares no source UUID with the configured primary. It belongs to another cluster.
+ * Whether a connected replica may get its commits from `silent`. If this process has never reached that server, any unknown
+ * source may be it, unless the source is a relay that passes on the commits of `promoted`.
  */
-export function soleCommitter(writers: readonly Claim[]): Claim | undefined {
-  const isIdle = ({ seen: { executed }, timelineId }: Claim) =>
-    timelineId === FIRST_TIMELINE_ID && executed?.own.every(uuid => numberIn(executed.highest, uuid) === 0n) === true
+export function mayReceiveFrom({ executed }: Node, silent: Node, promoted: Claim, nodes: readonly Node[]): boolean {
+  const { source, highest } = executed!
+  if (source === undefined || nodes.some(node => node.reachable && node.executed?.server === source)) return false
+  if (silent.executed !== undefined) return silent.executed.server === source
+  return !promoted.node.definesCluster && promoted.seen.executed!.own.every(uuid => numberIn(highest, uuid) === 0n)
+}
+
+/** Whether `rival` is the configured primary, and has all commits of `claim` and more. */
+export function isBehindConfigured(claim: Claim, rival: Claim): boolean {
+  const [own, other] = [claim.seen.executed?.highest, rival.seen.executed?.highest]
+  if (own === undefined || other === undefined || !rival.node.definesCluster) return false
+  return hasAll(other, own) && !hasAll(own, other)
+}
+
+/**
+ * Returns the configured primary if no other writable server shares a source UUID with it, so that they belong to another
+ * cluster. A lack of own commits does not rule a server out, because a new primary has none until its first write.
+ */
+export function soleOfCluster(writers: readonly Claim[]): Claim | undefined {
   const known = [...(writers.find(({ node }) => node.definesCluster)?.seen.executed?.highest.keys() ?? [])]
   const isOfOtherCluster = ({ seen: { executed } }: Claim) => known.length > 0 && !known.some(uuid => executed?.highest.has(uuid))
-  const committers = writers.filter(claim => claim.node.definesCluster || !(isIdle(claim) || isOfOtherCluster(claim)))
-  return committers.length === 1 && committers[0]!.node.definesCluster ? committers[0] : undefined
+  const members = writers.filter(claim => claim.node.definesCluster || !isOfOtherCluster(claim))
+  return members.length === 1 && members[0]!.node.definesCluster ? members[0] : undefined
 }

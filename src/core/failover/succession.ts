@@ -25,6 +25,7 @@ import {
 } from './claim.js'
 import { Claims } from './claims.js'
 import { type Evidence, isCandidate, isNewer, isOperatorsChoice, isPromotedInDowntime, passedOverBy } from './evidence.js'
+import { hasOnlyCascade } from './followers.js'
 import { isPromoted } from './gtid-claims.js'
 
 /** A server that was promoted while the primary went on. */
@@ -58,8 +59,9 @@ export class Succession implements Evidence {
     const { choice } = this
     if (choice.action === 'renumber') return true
     if (this.claims.isSole(this.inUse)) return false
-    // No answer of the primary in use decides between two equals.
-    if (this.appointed !== undefined || (choice.action === 'refuse' && choice.refusal.kind === 'split-brain')) return false
+    // No answer of the primary in use decides between two equals, and its silence does not overrule its standby.
+    const refusal = choice.action === 'refuse' ? choice.refusal.kind : undefined
+    if (this.appointed !== undefined || refusal === 'split-brain' || refusal === 'still-followed') return false
     return this.claims.all.some(claim => isCandidate(claim, this) && isLive(claim))
   }
 
@@ -101,12 +103,13 @@ export class Succession implements Evidence {
 
   /**
    * Records that the primary in use still takes writes: it has answered a poll that was sent at `sentAt`. So every server
-   * that was promoted before is a stray, unless a standby follows it. The answer of such a standby may come a moment
+   * that was promoted before is a stray, unless a standby was pointed at it. That standby's answer may come a moment
    * later. So the decision against a stray waits until all standbys have answered.
    */
   answered(sentAt: number): void {
     if (this.hasRested || (this.claims.isSole(this.inUse) && !this.inUse?.isToOutbid)) return
-    const hasReason = (claim: Claim) => isOperatorsChoice(claim, this) || isFollowed(claim, this.nodes)
+    const isPointedAt = (claim: Claim) => isFollowed(claim, this.nodes) && !hasOnlyCascade(claim, this.nodes)
+    const hasReason = (claim: Claim) => isOperatorsChoice(claim, this) || isPointedAt(claim)
     const isNew = (claim: Claim) => isNewer(claim, this) && !isPromotedInDowntime(claim, this) && claim.since <= sentAt
     for (const claim of this.claims.all) if (isNew(claim) && !hasReason(claim)) this.#noteStray(claim)
     const standbys = standbysOf(this.nodes)

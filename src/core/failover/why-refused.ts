@@ -9,6 +9,7 @@ const FOLLOWED = {
   none: 'no standby follows either',
   each: 'standbys follow each',
   either: 'standbys may follow either',
+  cascade: 'no standby is known to have been pointed at the promoted one (a cascading standby follows any promotion)',
   unreported:
     'no replica reports which one it follows (that requires the privilege REPLICATION CLIENT, on MariaDB REPLICA MONITOR)',
 } as const
@@ -26,6 +27,10 @@ export function whyNoPrimary(refusal: NoPrimaryReason): string {
       return `${refusal.node.id} is the primary, and cannot be reached. Start it, or ${howToChoose(refusal.node)}`
     case 'polling':
       return `${refusal.node.id} has restarted, and another server was promoted. Tidemark is checking which of the two is the primary`
+    case 'still-followed': {
+      const { promoted, standby, silent } = refusal
+      return `${namesOf([promoted])} accepts writes, but ${standby.id} still replicates from the earlier primary, and ${silent.id} cannot be reached. The promotion may be a mistake, so neither is used. Restore the connection to ${silent.id}, shut that server down, or ${howToChoose(promoted.node)}`
+    }
     case 'outdated': {
       const { writers, witness, newer } = refusal
       const known = `${namesOf(writers)} ${writers.length === 1 ? 'accepts' : 'accept'} writes, but ${witness.id} knows of a newer primary`
@@ -38,7 +43,7 @@ export function whyNoPrimary(refusal: NoPrimaryReason): string {
     case 'split-brain': {
       const { node } = refusal.writers[0]!
       const repoint = node.executed ? '' : 'point the standbys at the right one, '
-      return `${namesOf(refusal.writers)} accept writes, and ${FOLLOWED[refusal.followed]}: Tidemark cannot determine which is the primary, so none is used (split brain). Stop the wrong one, ${repoint}or ${howToChoose(node)}`
+      return `${namesOf(refusal.writers)} accept writes, and ${FOLLOWED[refusal.followed]}: Tidemark cannot determine which is the primary, so none is used (split brain). Make the wrong one a ${node.executed ? 'read-only replica' : 'standby'}, ${repoint}or ${howToChoose(node)}`
     }
   }
 }

@@ -75,6 +75,7 @@ export class GtidTracker {
     if (node.balanced) return
 
     if (node.executed !== undefined && executed.source !== node.executed.source) node.pointedAt = seen.sentAt
+    if (executed.source !== node.executed?.source) node.sourceSince = seen.receivedAt
     node.executed = executed
     // A server that takes writes is compared, too: it may be a replica again later.
     const isSame = (each: ReplicaGtids | undefined) => each?.seen.executed.server === executed.server

@@ -112,10 +112,13 @@ export class MonitorConnection {
   async #queryPosition({ client, identity, internalQueries }: Monitoring, deadline: number): Promise<Observation> {
     try {
       const sentAt = this.#clock.now()
-      const internalQuery = this.#cluster.needsDecisions(this.#node) ? internalQueries.check : internalQueries.position
-      const { rows } = await this.#within(deadline, client.query<PositionRow>({ ...internalQuery }), client)
-      learnRenumberedIds(identity.incarnation, rows[0]!.stored)
-      return observationOf(rows[0]!, identity, sentAt, this.#clock.now())
+      const query = async (internalQuery: InternalQuery) =>
+        (await this.#within(deadline, client.query<PositionRow>({ ...internalQuery }), client)).rows[0]!
+      let row = await query(this.#cluster.needsDecisions(this.#node) ? internalQueries.check : internalQueries.position)
+      // The first news of a promotion must tell whether the server's standbys are cascading ones.
+      if (this.#node.role === 'replica' && !row.recovering && row.stored === undefined) row = await query(internalQueries.check)
+      learnRenumberedIds(identity.incarnation, row.stored)
+      return observationOf(row, identity, sentAt, this.#clock.now())
     } catch (error) {
       this.#close()
       // The old connection may have broken although the server is well. Behind a pooler, it may lead to another

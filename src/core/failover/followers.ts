@@ -1,0 +1,92 @@
+/**
+ * Decides what a standby proves about a promoted server.
+ *
+ * **The danger.** A standby speaks for a promoted server only because somebody has *pointed* it there. A cascading standby
+ * follows its upstream server through any promotion, also a mistaken one, so it proves nothing. And a process that was not
+ * polling cannot tell a dead primary from one that only this process cannot reach, but a standby that still streams from it can.
+ *
+ * **Why an outdated answer does no harm.** A standby that was pointed at the server after its last answer is overlooked until
+ * the next poll. That is the same as if it had been pointed there a moment later.
+ *
+ * **Known limit.** A cascading PostgreSQL standby that has reconnected since the promotion looks as if it was pointed.
+ */
+
+import type { Node } from '../node/node.js'
+import { splitTimeline } from '../position/timeline.js'
+import { type Claim, countsAsEvidence, followersOf, isFollowed, isLive } from './claim.js'
+import { isBehindConfigured, mayReceiveFrom } from './gtid-claims.js'
+
+/** A standby that is still connected to a server which does not answer this process. */
+export interface StillFollowed {
+  readonly standby: Node
+  readonly silent: Node
+}
+
+/** Returns `nodes` without the cascading standbys of the servers that were promoted after `older`. */
+export function withoutCascades(older: Claim, claims: readonly Claim[], nodes: readonly Node[]): readonly Node[] {
+  const promoted = claims.filter(claim => claim.timelineId > older.timelineId && hasOnlyCascade(claim, nodes))
+  if (promoted.length === 0) return nodes
+
+  // A standby is the only witness of a server that runs out of this process's reach, and it replicates decisions.
+  const hasNews = (standby: Node, upstream: Claim) =>
+    standby.decided > older.decided || (isReceiving(standby) && !isLive(upstream))
+  const cascading = promoted.flatMap(claim => followersOf(claim, nodes).filter(standby => !hasNews(standby, claim)))
+  return nodes.filter(node => !cascading.includes(node))
+}
+
+/** Whether all standbys of the server are known to have followed it since before its promotion. */
+export function hasOnlyCascade(claim: Claim, nodes: readonly Node[]): boolean {
+  const { senders, seen, standbyUntil, since } = claim
+  const followers = followersOf(claim, nodes)
+  if (followers.length === 0) return false
+  if (seen.executed === undefined) return senders !== undefined && senders.count > 0 && senders.sincePromotion === 0
+  if (standbyUntil === undefined) return false
+  return followers.every(({ pointedAt, sourceSince }) => pointedAt <= standbyUntil && sourceSince < since)
+}
+
+/**
+ * Whether the standbys of `claim` may all be cascading ones, and `rival` looks like a primary that has simply gone on. After a
+ * real failover the old primary has restarted, or the promoted server has taken writes.
+ */
+export function mayHaveOnlyCascade(claim: Claim, rival: Claim): boolean {
+  const { senders, seen, standbyUntil, timelineId } = claim
+  if (seen.executed !== undefined) return standbyUntil === undefined && isBehindConfigured(claim, rival)
+  if (senders === undefined || senders.sincePromotion !== undefined || rival.timelineId >= timelineId) return false
+  // A restart has replaced all connections, and has erased the time of the last replayed commit.
+  if (seen.promotion === undefined) return false
+
+  // Both times are from the old primary's clock. Without them, nothing shows that it was down.
+  const { startedAt = Number.NEGATIVE_INFINITY } = rival
+  return startedAt < (senders.lastReplayedAt ?? Number.POSITIVE_INFINITY)
+}
+
+/**
+ * Finds a standby which shows that the old primary still runs, although only the promoted server answers. The standby loses its
+ * connection as soon as that primary stops, or after its own timeout if the host has vanished. So a failover needs no operator.
+ */
+export function stillFollowed(promoted: Claim, nodes: readonly Node[]): StillFollowed | undefined {
+  const missing = nodes.filter(({ reachable, role, balanced }) => !reachable && role !== 'replica' && !balanced)
+  const silent = missing.find(({ role, definesCluster }) => role === 'primary' || definesCluster) ?? missing[0]
+  if (silent === undefined || (isFollowed(promoted, nodes) && !hasOnlyCascade(promoted, nodes))) return undefined
+
+  const standbys = nodes.filter(node => node.role === 'replica' && !node.balanced && countsAsEvidence(node))
+  const receiving = standbys.filter(isReceiving)
+  const standby =
+    promoted.seen.executed === undefined
+      ? streamingElsewhere(promoted, standbys)
+      : receiving.find(each => mayReceiveFrom(each, silent, promoted, nodes))
+  return standby !== undefined && standby.decided >= promoted.decided ? { standby, silent } : undefined
+}
+
+/**
+ * A PostgreSQL standby names only its timeline. It also stays on the old one if it cascades from a standby that has lost its
+ * primary, or if it is connected to the promoted server but has diverged. The number of WAL senders there rules out the latter.
+ */
+function streamingElsewhere({ senders, timelineId }: Claim, standbys: readonly Node[]): Node | undefined {
+  if (senders === undefined || standbys.length <= senders.count || !standbys.every(isReceiving)) return undefined
+  return standbys.find(({ lineage }) => Math.floor(splitTimeline(lineage!)!.timelineId) < Math.floor(timelineId))
+}
+
+function isReceiving({ executed, namesTimeline, lineage }: Node): boolean {
+  return executed === undefined ? namesTimeline && lineage !== undefined : executed.isReceiving === true
+}

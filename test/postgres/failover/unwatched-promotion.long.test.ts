@@ -1,0 +1,147 @@
+/** A standby is promoted while a process is idle or has not started, by mistake or in a failover: who gets its writes? */
+import { expect, onTestFinished, test } from 'vitest'
+import type { Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.js'
+import { grantsFor } from '../../../src/engines/postgres/server/grants.js'
+import { openProxy } from '../../../src/proxy/open-proxy.js'
+import { type Cluster, startCluster } from '../../../src/testing/index.js'
+import { RawClient } from '../../proxy/raw-client.js'
+import { DEFAULT_POLL_TIMEOUT, openDatabase, until } from '../../support/database.js'
+import { killPrimary } from '../../support/promotion.js'
+
+const SAVE = "INSERT INTO notes VALUES ('a note') RETURNING current_setting('port') AS port"
+const BOTH_NAMED = /primary \(timeline 1\) and replica-1 \(timeline 2\) accept writes/
+
+let cluster: Cluster
+
+async function start(replicas: number): Promise<void> {
+  cluster = await startCluster({ replicas, links: true })
+  onTestFinished(() => cluster.close())
+  await cluster.query('primary', "CREATE TABLE notes (body text); CREATE ROLE app LOGIN PASSWORD 'pw'; GRANT ALL ON notes TO app")
+  await cluster.query('primary', grantsFor(['app']))
+  await cluster.caughtUp()
+}
+
+async function open(config: Partial<TidemarkConfig> = {}): Promise<Tidemark> {
+  const db = await openDatabase(cluster, { pollIntervalMs: 50, logger: { warn() {} }, ...config })
+  onTestFinished(() => db.close())
+  return db
+}
+
+/** A process whose user has only the privileges of `tidemark grants`. */
+function openModest(): Promise<Tidemark> {
+  const urlOf = (name: string) => Object.assign(new URL(cluster.url(name)), { username: 'app', password: 'pw' }).href
+  return open({ nodes: cluster.nodes.map(name => ({ name, url: urlOf(name) })) })
+}
+
+async function openIdle(): Promise<Tidemark> {
+  const db = await open({ idleAfterMs: 1 })
+  await until(() => db.status().every(({ ageMs }) => ageMs > 200), 'the process is idle')
+  return db
+}
+
+/** The server that takes a write of the process, or the error's message. */
+async function writerOf(db: Tidemark): Promise<string | undefined> {
+  const answer = await db.pool.query<{ port: string }>(SAVE).catch((error: Error) => error)
+  if (answer instanceof Error) return answer.message
+  return cluster.nodes.find(node => new URL(cluster.url(node, { direct: true })).port === answer.rows[0]!.port)
+}
+
+async function promoteWithCascade(): Promise<void> {
+  await cluster.query('replica-1', 'SELECT pg_promote()')
+  const hasFollowed = async () =>
+    (await cluster.query('replica-2', 'SELECT FROM pg_stat_wal_receiver WHERE received_tli = 2')).length
+  await until(async () => (await hasFollowed()) === 1, 'the cascading standby follows')
+}
+
+test('a waking process goes on after a restart, but not if a standby was promoted as well', async () => {
+  await start(1)
+  const [afterRestart, afterPromotion] = [await openIdle(), await openIdle()]
+  await cluster.restart('primary')
+  expect(await writerOf(afterRestart)).toBe('primary')
+  await afterRestart.close()
+
+  await cluster.query('replica-1', 'SELECT pg_promote()')
+  expect(await writerOf(afterPromotion)).toMatch(BOTH_NAMED)
+
+  await cluster.rejoin('replica-1')
+  await expect.poll(() => writerOf(afterPromotion)).toBe('primary')
+})
+
+test('a cascading standby does not speak for its promoted upstream server, until the primary is gone', async () => {
+  await start(1)
+  await cluster.addReplica({ from: 'replica-1' })
+  await cluster.query('primary', SAVE)
+  await cluster.caughtUp()
+  const idle = await openIdle()
+  await promoteWithCascade()
+
+  for (const db of [idle, await open(), await openModest()]) {
+    expect(await writerOf(db)).toMatch(BOTH_NAMED)
+    await db.close()
+  }
+  const proxy = await openProxy({ nodes: cluster.urls, port: 0, pollTimeoutMs: 30_000, logger: { warn() {} } })
+  onTestFinished(() => proxy.close())
+  await expect(RawClient.open(proxy.url).then(client => client.value(SAVE))).rejects.toThrow()
+  expect(await cluster.query('replica-1', 'SELECT FROM notes')).toHaveLength(1)
+
+  await cluster.stop('primary')
+  for (const db of [await open(), await openModest()]) expect(await writerOf(db)).toBe('replica-1')
+})
+
+test('a running process keeps its primary beside a stray with a cascading standby, and new ones follow its decision', async () => {
+  await start(1)
+  await cluster.addReplica({ from: 'replica-1' })
+  await cluster.caughtUp()
+  const running = await open()
+  await promoteWithCascade()
+  const isDecided = async () => (await cluster.query('primary', 'SELECT FROM pg_db_role_setting')).length === 1
+  await until(isDecided, 'the decision is stored')
+
+  for (const db of [running, await open()]) await expect.poll(() => writerOf(db)).toBe('primary')
+  expect(await cluster.query('replica-1', 'SELECT FROM notes')).toEqual([])
+})
+
+test('a promoted server gets no writes while a standby streams from the unreachable primary, but does once that stops', async () => {
+  await start(2)
+  const idle = await open({ idleAfterMs: 1, ...DEFAULT_POLL_TIMEOUT })
+  await until(() => idle.status().every(({ ageMs, usable }) => usable && ageMs > 200), 'the process is idle')
+  await cluster.query('replica-1', 'SELECT pg_promote()')
+  await cluster.cut('primary')
+
+  const processes = [await open({ ...DEFAULT_POLL_TIMEOUT, connectTimeoutMs: 1_000 }), idle]
+  const stillFollowed = /replica-1 \(timeline 2\) accepts writes, but replica-2 still replicates .* primary cannot be reached/
+  for (const db of processes) await expect.poll(() => writerOf(db)).toMatch(stillFollowed)
+  expect(await cluster.query('replica-1', 'SELECT FROM notes')).toEqual([])
+
+  await cluster.kill('primary')
+  for (const db of processes) await expect.poll(() => writerOf(db)).toBe('replica-1')
+})
+
+test('after a failover, new processes use the followed server, even if the old primary comes back writable', async () => {
+  await start(2)
+  await killPrimary(cluster, { successor: 'replica-1' })
+  await cluster.promote('replica-1')
+  await cluster.caughtUp('replica-2')
+  await cluster.start('primary')
+
+  // The first process would store a decision for the second.
+  const modest = await openModest()
+  expect(await writerOf(modest)).toBe('replica-1')
+  await modest.close()
+  await cluster.query('replica-1', 'ALTER ROLE app IN DATABASE template0 RESET ALL')
+  expect(await writerOf(await open())).toBe('replica-1')
+})
+
+test('after a failover, a diverged standby that was pointed at the new primary does not end the writes', async () => {
+  await start(2)
+  await cluster.pauseReceiver('replica-1')
+  await cluster.query('primary', SAVE)
+  await cluster.caughtUp('replica-2')
+  await cluster.kill('primary')
+  await cluster.promote('replica-1')
+  const isConnected = async () => (await cluster.query('replica-1', 'SELECT FROM pg_stat_replication')).length === 1
+  await until(isConnected, 'the diverged standby is connected')
+
+  const db = await openModest()
+  await expect.poll(() => writerOf(db)).toBe('replica-1')
+})
