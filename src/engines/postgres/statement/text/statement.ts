@@ -62,7 +62,7 @@ export interface Statement {
    * treatment of backslashes in strings.
    */
   readonly changesReading: boolean
-  /** Whether the text shows a setting that may differ between servers: SHOW, or `current_setting()` of a built-in setting. */
+  /** Whether the text shows a setting that may differ between servers: SHOW, or `current_setting()` of one that is not compared. */
   readonly showsSettings: boolean
   /** The settings that the text itself may change, in its order. SET TRANSACTION and SET CONSTRAINTS are not listed. */
   readonly sets: readonly SettingChange[]
