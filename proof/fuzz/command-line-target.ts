@@ -4,45 +4,36 @@ import { EXIT } from '../../src/cli/command.js'
 import { COMMANDS, runCommandLine } from '../../src/cli/command-line.js'
 import { Terminal } from '../../src/cli/terminal.js'
 import { hostileText } from './hostile-text.js'
+import { mayBeAddress, type OwnAddress, openOwnAddress } from './own-address.js'
 import { Tally, type Target } from './target.js'
 
 /** All options that the help pages name. */
 const OPTIONS = [...new Set(COMMANDS.flatMap(({ help }) => help.match(/--[a-z-]+/g) ?? []))]
-const VALUES = [
-  '0',
-  '1',
-  '-1',
-  '1e9',
-  'NaN',
-  '',
-  '99999999999999999999',
-  '0x10',
-  'fastest',
-  'postgres://127.0.0.1:1/a',
-  'postgres://',
-  '/dev/null',
-  'http://x',
-  'AAAAAAAA',
-]
+const NUMBERS = ['0', '1', '-1', '1e9', 'NaN', '', '99999999999999999999', '0x10']
 
-// A shell cannot pass a NUL character. A single '-' means standard input, which would never end here.
-const text = fc
-  .oneof(
-    fc.constantFrom(...VALUES),
-    hostileText.filter(each => each.length < 2_000),
+function commandLines({ host, port, emptyFile }: OwnAddress): fc.Arbitrary<string[]> {
+  const places = [`postgres://${host}:${port}/a`, 'postgres://', emptyFile, `http://${host}:${port}`]
+  // A shell cannot pass a NUL character.
+  const random = hostileText.filter(each => each.length < 2_000).map(each => each.replaceAll('\0', ''))
+  // A single '-' means standard input, which would never end here.
+  const harmless = random.map(each => (each === '-' || mayBeAddress(each) ? '--' : each))
+  const text = fc.oneof(fc.constantFrom(...NUMBERS, 'fastest', ...places, 'AAAAAAAA'), harmless)
+
+  const option = fc.constantFrom(...OPTIONS, '--help', '-h', '--', '--no-json', '---', '-xyz', '--__proto__', '--constructor')
+  const argument = fc.oneof(
+    { weight: 3, arbitrary: option },
+    text,
+    fc.tuple(option, text).map(([name, value]) => `${name}=${value}`),
   )
-  .map(each => (each === '-' ? '--' : each.replaceAll('\0', '')))
-const option = fc.constantFrom(...OPTIONS, '--help', '-h', '--', '--no-json', '---', '-xyz', '--__proto__', '--constructor')
-const argument = fc.oneof(
-  { weight: 3, arbitrary: option },
-  text,
-  fc.tuple(option, text).map(([name, value]) => `${name}=${value}`),
-)
-const name = fc.oneof(
-  { weight: 6, arbitrary: fc.constantFrom(...COMMANDS.map(each => each.name)) },
-  fc.constantFrom('--version', '--help', '-h', '__proto__', 'constructor'),
-  text,
-)
+  const name = fc.oneof(
+    { weight: 6, arbitrary: fc.constantFrom(...COMMANDS.map(each => each.name)) },
+    fc.constantFrom('--version', '--help', '-h', '__proto__', 'constructor'),
+    text,
+  )
+  return fc
+    .tuple(fc.option(name, { freq: 20, nil: undefined }), fc.array(argument, { maxLength: 5 }))
+    .map(([first, rest]) => (first === undefined ? rest : [first, ...rest]))
+}
 
 /** Texts of internal errors. A user must never see one. */
 const UNMEANT =
@@ -56,15 +47,14 @@ export interface CommandLineTargetOptions {
  * Runs the command line with any arguments. It must end with one of its exit codes and a readable message. Valid commands are
  * aborted before they do anything.
  */
-export function commandLineTarget({ run = runCommandLine }: CommandLineTargetOptions = {}): Target<string[]> {
+export async function openCommandLineTarget({ run = runCommandLine }: CommandLineTargetOptions = {}): Promise<Target<string[]>> {
+  const own = await openOwnAddress()
   const seen = new Tally()
   return {
     name: 'command-line',
     seen,
     deadlineMs: 20_000,
-    cases: fc
-      .tuple(fc.option(name, { freq: 20, nil: undefined }), fc.array(argument, { maxLength: 5 }))
-      .map(([first, rest]) => (first === undefined ? rest : [first, ...rest])),
+    cases: commandLines(own),
     async check(args) {
       const written = { stdout: '', stderr: '' }
       const collect = (stream: keyof typeof written) => ({
@@ -79,7 +69,7 @@ export function commandLineTarget({ run = runCommandLine }: CommandLineTargetOpt
         env: {},
         signal: interruption.signal,
       })
-      const ending = run(args, terminal)
+      const ending = own.asDefault(() => run(args, terminal))
       // Commands check their arguments synchronously. So the abort comes after that check.
       setImmediate(() => interruption.abort('SIGINT'))
       const code = await ending
@@ -89,17 +79,22 @@ export function commandLineTarget({ run = runCommandLine }: CommandLineTargetOpt
       if (!known.includes(code)) return { kind: 'crash', message: `exit code ${code}` }
       if (!saidByCaller(args) && UNMEANT.test(output))
         return { kind: 'crash', message: `it shows an internal error: ${output.slice(0, 1_000)}` }
-      if (code === EXIT.USAGE && written.stdout !== '')
+      if (code === EXIT.USAGE && written.stdout !== '' && !isInconclusiveReport(args, written.stdout))
         return { kind: 'crash', message: 'a usage error must not print to stdout' }
       if (code !== EXIT.OK && code <= EXIT.USAGE && output === '')
         return { kind: 'crash', message: `exit code ${code} without any message` }
       return undefined
     },
-    async close() {},
+    close: own.close,
   }
 }
 
 /** Whether the arguments themselves contain such a text. Messages quote arguments. */
 function saidByCaller(args: readonly string[]): boolean {
   return UNMEANT.test(args.join('\n'))
+}
+
+/** `check --json` has the exit code of a usage error for an empty history, and says so in its report. */
+function isInconclusiveReport(args: readonly string[], stdout: string): boolean {
+  return args[0] === 'check' && args.includes('--json') && JSON.parse(stdout).inconclusive === true
 }

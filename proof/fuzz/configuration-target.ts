@@ -22,6 +22,7 @@ import { withConsistency } from '../../src/http/fetch.js'
 import { headersOf } from '../../src/http/frameworks/node-headers.js'
 import { hostileText } from './hostile-text.js'
 import { FuzzDatabase } from './http-target.js'
+import { mayBeAddress, type OwnAddress, openOwnAddress } from './own-address.js'
 import { type Finding, Tally, type Target } from './target.js'
 
 type Options = Record<string, unknown>
@@ -31,6 +32,8 @@ export interface EntryPoint {
   readonly options: Readonly<Record<string, fc.Arbitrary<unknown>>>
   use(options: Options, clock: CountingClock): unknown
 }
+
+type EntryPoints = Readonly<Record<string, EntryPoint>>
 
 /** A clock that counts the timers that are still running. */
 export class CountingClock implements Clock {
@@ -77,33 +80,39 @@ const text = fc.oneof(
   anything,
 )
 
-/** No server listens on port 1, so connections are refused at once. */
-const URLS = [
-  'postgres://a@127.0.0.1:1/a',
-  'postgres://a:b@127.0.0.1:1/b',
-  'postgres://127.0.0.1:1',
-  'postgresql://127.0.0.1:1?x=%',
-  'http://x',
-  'postgres:',
-  '',
-]
-const node = fc.oneof(
-  { weight: 4, arbitrary: fc.constantFrom<unknown>(...URLS) },
-  fc.record(
-    {
-      url: mostly(...URLS),
-      config: mostly({ host: '127.0.0.1', port: 1 }, {}),
-      pool: mostly(undefined, {}),
-      name: mostly('a', 'b', undefined),
-      region: mostly('eu'),
-      weight: someNumber,
-      balanced: mostly(true, false),
-    },
-    { requiredKeys: [] },
-  ),
-  anything,
-)
-const nodes = fc.oneof({ weight: 4, arbitrary: fc.array(node, { maxLength: 3 }) }, anything)
+const noAddress = anything.filter(value => !mayBeAddress(fc.stringify(value)))
+const mostlyAddress = (...good: unknown[]) => fc.oneof({ weight: 3, arbitrary: fc.constantFrom(...good) }, noAddress)
+
+/** The options that say where the servers are. Empty addresses lead to the driver's default, which is `own` too. */
+function addressOptions({ host, port }: OwnAddress): EntryPoint['options'] {
+  const at = `${host}:${port}`
+  const urls = [
+    `postgres://a@${at}/a`,
+    `postgres://a:b@${at}/b`,
+    `postgres://${at}`,
+    `postgresql://${at}?x=%`,
+    `http://${at}`,
+    'postgres:',
+    '',
+  ]
+  const options = {
+    url: mostlyAddress(...urls),
+    config: mostlyAddress({ host, port }, {}),
+    pool: mostly(undefined, {}),
+    name: mostly('a', 'b', undefined),
+    region: mostly('eu'),
+    weight: someNumber,
+    balanced: mostly(true, false),
+  }
+  const node = fc.oneof(
+    { weight: 4, arbitrary: fc.constantFrom<unknown>(...urls) },
+    fc.record(options, { requiredKeys: [] }),
+    noAddress,
+  )
+  const nodes = fc.oneof({ weight: 4, arbitrary: fc.array(node, { maxLength: 3 }) }, noAddress)
+  return { primary: node, replicas: nodes, nodes }
+}
+
 const rungs = [replica(), wait(), primary(), quorum(2), stale({ maxLagMs: 1 }), sticky(), sessionCache(), notReady()]
 const ladder = fc.oneof(
   fc.constant<unknown>(DEFAULT_LADDER),
@@ -111,7 +120,7 @@ const ladder = fc.oneof(
   fc.array(fc.oneof(fc.constantFrom<unknown>(...rungs), anything), { maxLength: 3 }),
   anything,
 )
-const fixed = { nodes: ['postgres://a@127.0.0.1:1/a'], secret: 'a secret of the fuzzer' }
+const SECRET = 'a secret of the fuzzer'
 
 const numbers = (...names: string[]) => Object.fromEntries(names.map(name => [name, someNumber]))
 const acknowledge = { timeoutMs: someNumber, onTimeout: mostly('error', 'return') }
@@ -131,12 +140,8 @@ const cookie = fc.oneof(
 )
 
 const TIDEMARK_OPTIONS = {
-  primary: node,
-  replicas: nodes,
-  nodes,
   secret: mostly('a secret of the fuzzer', ['a secret of the fuzzer', 'another one of sixteen'], undefined),
   region: mostly('eu', undefined),
-  authority: mostly('postgres://a@127.0.0.1:1/a', ['http://127.0.0.1:1'], async () => 'a', undefined),
   preset: mostly('fastest', 'quorum', 'leader-reads', '__proto__', 'toString'),
   ladder,
   writePolicy: mostly(quorum(2), appliedOn('any'), appliedOn('eu'), undefined),
@@ -150,16 +155,25 @@ const TIDEMARK_OPTIONS = {
   ...numbers('storeTimeoutMs', 'pollIntervalMs', 'pollTimeoutMs', 'connectTimeoutMs', 'maxWaiting'),
 }
 
-/** All functions that take options from users. */
-export const ENTRY_POINTS: Readonly<Record<string, EntryPoint>> = {
-  tidemark: {
-    options: TIDEMARK_OPTIONS,
-    use: (options, clock) => opened({ logger: { warn: () => {} }, secret: fixed.secret, ...options, clock }),
-  },
-  'tidemark, with good nodes': {
-    options: Object.fromEntries(Object.entries(TIDEMARK_OPTIONS).filter(([name]) => !/^(primary|replicas|nodes)$/.test(name))),
-    use: (options, clock) => opened({ logger: { warn: () => {} }, ...fixed, ...options, clock }),
-  },
+/** The entry points that connect to servers. */
+function connectingTo(own: OwnAddress): EntryPoints {
+  const url = `postgres://a@${own.host}:${own.port}/a`
+  const authority = mostlyAddress(url, [`http://${own.host}:${own.port}`], async () => 'a', undefined)
+  const defaults = { logger: { warn: () => {} }, secret: SECRET, guarantee: 'read-your-writes' }
+  return {
+    tidemark: {
+      options: { ...addressOptions(own), authority, ...TIDEMARK_OPTIONS },
+      use: (options, clock) => opened({ ...defaults, ...options, clock }),
+    },
+    'tidemark, with good nodes': {
+      options: { authority, ...TIDEMARK_OPTIONS },
+      use: (options, clock) => opened({ ...defaults, nodes: [url], ...options, clock }),
+    },
+  }
+}
+
+/** All other functions that take options from users. */
+const OFFLINE: EntryPoints = {
   session: {
     options: { user: mostly('ann', undefined), guarantee: mostly('monotonic-reads', undefined) },
     use: options => new FuzzDatabase().session(undefined, options).token(),
@@ -181,7 +195,7 @@ export const ENTRY_POINTS: Readonly<Record<string, EntryPoint>> = {
     use: ({ where, ...options }) => appliedOn(where as never, options as never),
   },
   TokenCodec: {
-    options: { secret: mostly(fixed.secret, [fixed.secret]), maxClockSkewMs: someNumber },
+    options: { secret: mostly(SECRET, [SECRET]), maxClockSkewMs: someNumber },
     use: options => used(new TokenCodec(options as never)),
   },
   memoryTokenStore: { options: numbers('maxUsers', 'retainMs'), use: options => memoryTokenStore(options) },
@@ -231,7 +245,9 @@ interface ConfigurationCase {
 /**
  * Calls functions with wrong options. Each option must be refused with a clear message, or work. No timer or socket may remain.
  */
-export function configurationTarget(entryPoints = ENTRY_POINTS): Target<ConfigurationCase> {
+export async function openConfigurationTarget(only?: EntryPoints): Promise<Target<ConfigurationCase>> {
+  const own = await openOwnAddress()
+  const entryPoints = only ?? { ...connectingTo(own), ...OFFLINE }
   const seen = new Tally()
   const cases = Object.entries(entryPoints).map(([entryPoint, { options }]) =>
     fc.record({
@@ -247,13 +263,15 @@ export function configurationTarget(entryPoints = ENTRY_POINTS): Target<Configur
     async check({ entryPoint, options }) {
       const clock = new CountingClock()
       const before = held()
-      const finding = await refusal(() => entryPoints[entryPoint]!.use(options, clock), entryPoint, seen)
+      const finding = await own.asDefault(() => refusal(() => entryPoints[entryPoint]!.use(options, clock), entryPoint, seen))
       if (finding !== undefined) return finding
+
+      await untilSettled(() => clock.pending.size === 0 && held().length <= before.length)
       if (clock.pending.size > 0) return { kind: 'crash', message: `${entryPoint} leaves ${clock.pending.size} timers behind` }
-      const left = await leftBehind(before)
+      const left = held().slice(before.length)
       return left.length === 0 ? undefined : { kind: 'crash', message: `${entryPoint} leaves behind: ${left.join(', ')}` }
     },
-    async close() {},
+    close: own.close,
   }
 }
 
@@ -275,8 +293,7 @@ function held(): string[] {
   return process.getActiveResourcesInfo().filter(name => /TCP|Pipe|TLS|DNS|GetAddrInfo/i.test(name))
 }
 
-/** Waits a moment first, since a destroyed socket disappears only in a later turn of the event loop. */
-async function leftBehind(before: readonly string[]): Promise<string[]> {
-  for (let turn = 0; turn < 50 && held().length > before.length; turn++) await new Promise(resolve => setTimeout(resolve, 1))
-  return held().slice(before.length)
+/** A destroyed socket, and the deadline of the poll that it served, disappear only in a later turn of the event loop. */
+async function untilSettled(isSettled: () => boolean): Promise<void> {
+  for (let turn = 0; turn < 50 && !isSettled(); turn++) await new Promise(resolve => setTimeout(resolve, 1))
 }

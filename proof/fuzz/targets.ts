@@ -1,5 +1,5 @@
-import { commandLineTarget } from './command-line-target.js'
-import { configurationTarget } from './configuration-target.js'
+import { openCommandLineTarget } from './command-line-target.js'
+import { openConfigurationTarget } from './configuration-target.js'
 import { openDifferentialTarget } from './differential/differential-target.js'
 import { openEnvironmentsTarget } from './differential/environments-target.js'
 import { openLibraryTarget } from './differential/library-target.js'
@@ -19,8 +19,8 @@ export const TARGETS: readonly TargetSource[] = [
   { name: 'node', open: () => openNodeTarget() },
   { name: 'sql', open: () => openSqlTarget() },
   { name: 'histories', open: async () => historyTarget() },
-  { name: 'configuration', open: async () => configurationTarget() },
-  { name: 'command-line', open: async () => commandLineTarget() },
+  { name: 'configuration', open: () => openConfigurationTarget() },
+  { name: 'command-line', open: () => openCommandLineTarget() },
   { name: 'wire', open: async () => wireTarget() },
   { name: 'proxy', open: () => openProxyTarget() },
   { name: 'differential', open: () => openDifferentialTarget() },

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { commandLineTarget } from '../../proof/fuzz/command-line-target.js'
-import { configurationTarget, type EntryPoint } from '../../proof/fuzz/configuration-target.js'
+import { openCommandLineTarget } from '../../proof/fuzz/command-line-target.js'
+import { type EntryPoint, openConfigurationTarget } from '../../proof/fuzz/configuration-target.js'
 import { SECRETS } from '../../proof/fuzz/forged-tokens.js'
 import { fuzz, replayCommand } from '../../proof/fuzz/fuzz.js'
 import { historyTarget } from '../../proof/fuzz/history-target.js'
@@ -43,6 +43,12 @@ async function failureOf<Case>(target: Target<Case>): Promise<Failure | undefine
   return undefined
 }
 
+/** The same for a target that must be closed. */
+async function failureOfOpened<Case>(opening: Promise<Target<Case>>): Promise<Failure | undefined> {
+  const target = await opening
+  return failureOf(target).finally(target.close)
+}
+
 /** Believes whatever can be read. */
 class UnsignedCodec extends TokenCodec {
   override open(token: string): TokenContent {
@@ -71,8 +77,8 @@ describe('nothing is found in', () => {
     ['http', () => httpTarget(), ['something believed', 'nothing believed', 'an answer']],
     ['node', () => openNodeTarget(), ['status 200', 'status 400']],
     ['histories', () => historyTarget(), ['refused', 'reports: violations', 'reports: nothing wrong']],
-    ['configuration', () => configurationTarget(), ['tidemark: refused', 'wait: works', 'wait: refused']],
-    ['command-line', () => commandLineTarget(), ['exit 0', 'exit 2']],
+    ['configuration', () => openConfigurationTarget(), ['tidemark: refused', 'wait: works', 'wait: refused']],
+    ['command-line', () => openCommandLineTarget(), ['exit 0', 'exit 2']],
     ['wire', () => wireTarget(), ['stream read', 'stream refused', 'message refused', 'opening read', 'opening refused']],
   ] as const)('%s', async (_, open, reached) => {
     const target: Target = await open()
@@ -100,8 +106,7 @@ describe('what is broken is found:', () => {
 
   test('the same behind the exchange, and behind a server', async () => {
     expect(await failureOf(httpTarget({ db: new FuzzDatabase(unsigned()) }))).toBeDefined()
-    const server = await openNodeTarget({ db: new FuzzDatabase(unsigned()) })
-    expect(await failureOf(server).finally(server.close)).toBeDefined()
+    expect(await failureOfOpened(openNodeTarget({ db: new FuzzDatabase(unsigned()) }))).toBeDefined()
   })
 
   test('a reader of messages that forgets the start of one when its rest arrives', async () => {
@@ -136,7 +141,9 @@ describe('what is broken is found:', () => {
     ],
     ['leaves a timer behind', /1 timers behind/, (_, clock) => void clock.setTimer(() => {}, 60_000)],
   ])('an entry point that %s', async (_, message, use) => {
-    const failure = await failureOf(configurationTarget({ broken: { options: { n: fc.constantFrom(null, 'x') }, use } }))
+    const failure = await failureOfOpened(
+      openConfigurationTarget({ broken: { options: { n: fc.constantFrom(null, 'x') }, use } }),
+    )
     expect(failure).toMatchObject({ kind: 'crash', message: expect.stringMatching(message) })
   })
 
@@ -150,7 +157,7 @@ describe('what is broken is found:', () => {
     ['ends with a code of its own', async () => 3],
     ['says nothing', async () => 2],
   ])('a command line that %s', async (_, run) => {
-    expect(await failureOf(commandLineTarget({ run }))).toMatchObject({ kind: 'crash' })
+    expect(await failureOfOpened(openCommandLineTarget({ run }))).toMatchObject({ kind: 'crash' })
   })
 
   test('an entry point with an unhandled rejection', async () => {
@@ -159,7 +166,7 @@ describe('what is broken is found:', () => {
     for (const each of others) process.off('unhandledRejection', each)
     try {
       const use = () => void Promise.reject(new Error('late'))
-      const failure = await failureOf(configurationTarget({ broken: { options: {}, use } }))
+      const failure = await failureOfOpened(openConfigurationTarget({ broken: { options: {}, use } }))
       expect(failure).toMatchObject({ kind: 'crash', message: expect.stringContaining('uncaught: Error: late') })
     } finally {
       for (const each of others) process.on('unhandledRejection', each)
