@@ -2,7 +2,7 @@
 import { mutantsOf, type SourceMutant } from './mutant.js'
 
 const rule = (name: string) => ['test/orm/readers/readers.long.test.ts', `readers, on PostgreSQL with ${name}`] as const
-const REFUSAL = rule('Knex a reader is refused by name if its reads would change when they move, and all keep their pools')
+const REFUSAL = rule('Knex a reader is refused by name if its reads would change on another replica, and all keep their pools')
 const SEVERAL = rule('TypeORM each of several readers supplies a replica, its pool size and its hooks')
 const ENUMS = rule('one ORM Sequelize parses arrays of enums that are created after attach(), on every server')
 const SILENT_PRIMARY = rule("one ORM Sequelize's first read gets its types from a replica while the primary is silent")
@@ -21,7 +21,7 @@ export const READERS_MUTANTS: readonly SourceMutant[] = [
   ]),
   ...mutantsOf('src/orm/attach/readers.ts', [
     ['reader-with-other-database', 'if (refusal !== undefined) throw refusal', '', REFUSAL],
-    ['reader-gets-first-hooks', 'return named ?? this.#readers[0]!', 'return this.#readers[0]!', SEVERAL],
+    ['reader-gets-first-hooks', 'return named ?? this.#firstReader', 'return this.#firstReader', SEVERAL],
     ['primary-gets-readers-hooks', "if (sideOfNode(node) === 'primary') return this.#writer", '', SEVERAL],
   ]),
   ...mutantsOf('src/orm/sequelize/type-ids.ts', [

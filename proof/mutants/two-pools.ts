@@ -16,6 +16,10 @@ const silent = (name: string) =>
   ] as const
 const queued = (name: string) => ['src/core/routing/replica-queue.test.ts', name] as const
 
+const separate = (name: string) =>
+  ['test/pool/read-pool-connections.long.test.ts', `the read pool's connections, on PostgreSQL ${name}`] as const
+
+const KEEPS_USER = separate("a read that moves keeps the reader's user, and no other pool reads as that user")
 const LONG_SILENCE = silent('a long silence gives the marked fallback, while db.pool and an author keep waiting')
 
 export const TWO_POOLS_MUTANTS: readonly SourceMutant[] = [
@@ -39,7 +43,7 @@ export const TWO_POOLS_MUTANTS: readonly SourceMutant[] = [
     ],
   ]),
   ...mutantsOf('src/engines/sql/send/statements.ts', [
-    ['update-takes-spare', 'share: shareOfStatement(classified, options),', '', locked('updates through db.primary.pool')],
+    ['update-takes-spare', 'share: shareOfStatement(classified, options),', '', locked("updates of Sequelize's replication")],
   ]),
   ...mutantsOf('src/core/read/silent-primary.ts', [
     ['late-poll-makes-stale', ' || !isLongSilent(primary)', '', silent('a stall makes no read stale')],
@@ -96,16 +100,16 @@ export const TWO_POOLS_MUTANTS: readonly SourceMutant[] = [
       rule('the replica pool refuses a write, also where its reads run on the primary'),
     ],
   ]),
+  ...mutantsOf('src/engines/sql/connections/separate-pools.ts', [
+    ['read-pool-borrows-writer', "sideOfNode(this.#context) === 'primary'", 'false', KEEPS_USER],
+  ]),
+  ...mutantsOf('src/core/cluster/differing-replicas.ts', [
+    ['other-user-serves', 'differences.set(node, reason)', 'void reason', KEEPS_USER],
+  ]),
   ...mutantsOf('src/engines/sql/two-pools.ts', [
     [
-      'two-pools-share-no-spare',
-      'target.divide()',
-      'void 0',
-      habit('two pools, on PostgreSQL a program that uses neither keeps the size of its pools'),
-    ],
-    [
       'promoted-keeps-read-setup',
-      'else target.replaceConnections()',
+      'target.replaceConnections()',
       '',
       habit("after a promotion, no write gets a connection that the replica pool's listener has made read-only"),
     ],

@@ -51,10 +51,10 @@ import { keepAliveFor } from '../core/support/keep-alive.js'
 import { withDefaults } from '../core/support/options.js'
 import type { TokenlessGuarantee } from '../core/token/history.js'
 import { DEFAULTS, type TidemarkConfig } from '../engines/postgres/config.js'
-import { watchCollations } from '../engines/postgres/connections/watch-collations.js'
-import { watchPgpool } from '../engines/postgres/connections/watch-pgpool.js'
+import { refuseBalancingPgpool } from '../engines/postgres/connections/identify/server-checks.js'
 import { nodeSpecs } from '../engines/postgres/node-specs.js'
 import { postgresEngine } from '../engines/postgres/postgres-engine.js'
+import { logRefusals } from '../engines/postgres/server/log-differences.js'
 import { statusOf } from '../engines/postgres/server/status.js'
 import { loadParser } from '../engines/postgres/statement/index.js'
 import { connectLimitOf } from '../engines/sql/config.js'
@@ -199,12 +199,13 @@ export async function openBackend(options: BackendOptions): Promise<Backend> {
   })
 
   vacater = new DatabaseVacater(database, catalogs, driver)
-  watchPgpool(database.cluster, node => database.executor.context.nodes.get(node)?.own, database.log)
-  watchCollations(
-    database.cluster,
-    node => database.executor.context.nodes.get(node)?.own,
-    message => database.warn(message),
-  )
+  logRefusals(database.cluster, message => database.warn(message))
+  try {
+    refuseBalancingPgpool(database.nodes.map(({ own }) => own))
+  } catch (error) {
+    await close()
+    throw error
+  }
 
   const warn = (message: string) => database.warn(message)
   return {

@@ -64,12 +64,6 @@ describeEachEngine('keepRouting', servers => {
     expect(await sequelize.query(WHERE, { type: QueryTypes.SELECT })).toEqual([{ node: 'primary' }])
   })
 
-  test('it is refused if the read pool has another user', async () => {
-    const orm = newSequelize({ replication: { write: loginOf(), read: [{ ...loginOf(REPLICA), username: 'reader' }] } })
-
-    await expect(attachSequelize(orm, options())).rejects.toThrow('Give all servers the same user')
-  })
-
   test("Sequelize's reads beside their own transactions cannot exhaust the pools", async () => {
     const orm = newSequelize()
     const db = await attachSequelize(orm, options())
@@ -96,7 +90,7 @@ describeEachEngine('keepRouting', servers => {
       await expect(attachTypeorm(orm, options({ keepRouting: false }))).rejects.toThrow('keepRouting must stay as it was')
     })
 
-    test("each pool's listeners hear its own servers, and nothing is logged", async () => {
+    test("each pool's listeners hear its own connections, and nothing is logged", async () => {
       const orm = await newDataSource().initialize()
       const { master, slaves, poolCluster } = orm.driver as never as Record<string, never>
       const pools = engine === 'mysql' ? ['MASTER', 'SLAVE0'].map(name => poolCluster._nodes[name].pool) : [master, slaves[0]]
@@ -110,7 +104,8 @@ describeEachEngine('keepRouting', servers => {
       await attachTypeorm(orm, options({ logger: { warn: (line: string) => log.push(line) } }))
       await expect.poll(() => select(orm)).toEqual([{ node: 'replica' }])
 
-      expect(heard).toEqual(['primary', REPLICA].map(node => new Set([portOf(servers.cluster.url(node))])))
+      const [ofPrimary, ofReplica] = ['primary', REPLICA].map(node => portOf(servers.cluster.url(node)))
+      expect(heard).toEqual([new Set([ofPrimary]), new Set([ofPrimary, ofReplica])])
       expect(log.filter(line => line.includes('replication'))).toEqual([])
     })
   })

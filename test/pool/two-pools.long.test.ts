@@ -101,18 +101,6 @@ describeEachEngine(
       expect(answers.flat(2)).toEqual(Array(12).fill({ node: 'primary' }))
     })
 
-    test('a program that uses neither keeps the size of its pools', async () => {
-      const db = await open(sized(2))
-      const sizes = () => db.partsForAdapter().core.nodes.map(({ node }) => node.connectionsFor(undefined))
-      expect([db.primary.pool, db.replica.pool]).not.toContain(db.pool)
-
-      await driver.query(db.pool, WHERE)
-      expect(sizes()).toEqual([2, 2])
-
-      await driver.query(db.primary.pool, WHERE)
-      expect(sizes()).toEqual([3, 2])
-    })
-
     test.for([
       ['replica', 'primary'],
       ['primary', 'replica'],
@@ -216,25 +204,6 @@ describeEachEngine(
           await expect.soft(driver.query(db.replica.pool, text), text.slice(0, 80)).rejects.toThrow(REFUSAL)
         }
         for (const text of HARMLESS[engine]) await driver.query(db.replica.pool, text)
-      })
-
-      test('it is refused if the servers have different users, and the other pools are not', async () => {
-        const db = await open({ replicas: Object.assign(new URL(servers.cluster.url(REPLICA)), { username: 'reader' }).href })
-
-        await expect(driver.query(db.replica.pool, WHERE)).rejects.toThrow('Give all servers the same user')
-        await expect(driver.checkOut(db.replica.pool)).rejects.toMatchObject({ code: 'TIDEMARK_CONFIGURATION' })
-        expect(await driver.query(db.primary.pool, WHERE)).toEqual([{ node: 'primary' }])
-      })
-
-      test('no server with another user can join while it is in use', async () => {
-        const db = await open({ replicas: undefined })
-        await driver.query(db.replica.pool, WHERE)
-        const url = servers.cluster.url(REPLICA)
-
-        await expect(db.addNode(Object.assign(new URL(url), { username: 'reader' }).href)).rejects.toThrow('the same user')
-
-        await db.addNode(url)
-        await untilOnReplica(db)
       })
 
       if (engine === 'mysql') {

@@ -133,13 +133,13 @@ describeRule("a replica's failure never reaches the application", options, serve
       .finally(() => servers.cluster.thaw('primary'))
   })
 
-  test('a restart fails no read and emits no error, and a new collation version is logged', async () => {
+  test('a restart fails no read and emits no error, and a replica with a new collation version serves nothing', async () => {
     await using table = await Table.open(servers, { except: withoutReplicaReads })
     const { cluster, engine } = servers
-    const COLLATION = /sort text differently/
+    const COLLATION = /index lookups may miss rows/
 
-    async function restartWithNewLibrary(): Promise<void> {
-      if (engine === 'postgres') await cluster.query('primary', "UPDATE replica_library SET version = '2.99'")
+    const restartWith = (version: string) => async () => {
+      if (engine === 'postgres') await cluster.query('primary', `UPDATE replica_library SET version = '${version}'`)
       await cluster.caughtUp()
       await cluster.restart(REPLICA)
     }
@@ -150,13 +150,19 @@ describeRule("a replica's failure never reaches the application", options, serve
       await cell.untilOnReplica(WHERE)
       expect(linesOf(cell, COLLATION)).toEqual([])
 
-      await together(restartWithNewLibrary)
+      // MySQL's collations are part of the server, and have no versions.
+      if (engine === 'postgres') {
+        await together(restartWith('2.99'))
+        const logged = async () => {
+          expect(cell.nodeOf(await cell.read(WHERE))).toBe('primary')
+          return linesOf(cell, COLLATION).join()
+        }
+        await until(async () => /2\.99.*2\.36/.test(await logged()), 'the difference is logged')
+      }
+
+      await together(restartWith('2.36'))
       await cell.untilOnReplica(WHERE)
       expect(errors).toEqual([])
-
-      // MySQL's collations are part of the server, and have no versions.
-      if (engine === 'mysql') return
-      await expect.poll(() => linesOf(cell, COLLATION), PATIENTLY).toEqual([expect.stringMatching(/2\.99.*2\.36/)])
     })
   })
 

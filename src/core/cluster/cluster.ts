@@ -42,6 +42,7 @@ import { learnLag } from '../node/replay-lag.js'
 import { Ancestry } from '../position/failover-verdict.js'
 import { isLater, lineageOf, type Observation, splitTimeline } from '../position/timeline.js'
 import { ClusterPositions } from './cluster-positions.js'
+import { type Differences, DifferingReplicas } from './differing-replicas.js'
 
 export interface ClusterOptions {
   /** The cluster's name in events, for processes with several clusters. Default {@link DEFAULT_NAME}. */
@@ -67,6 +68,8 @@ const DECISIONS_STALE_MS = 5_000
 export class Cluster extends ClusterPositions {
   /** The region of this process. Nodes in it are preferred. */
   readonly region: string | undefined
+  /** @internal */
+  readonly differing = new DifferingReplicas()
   readonly #systemCheck = new SystemCheck(this)
   /** When the primary's present timeline was seen first. */
   #timelineSince = Number.NEGATIVE_INFINITY
@@ -211,14 +214,23 @@ export class Cluster extends ClusterPositions {
   /** Records where a new connection of this kind looks for tables. Call it before the connection's first use. */
   noteView(node: Node, kind: keyof NodeViews, view: NodeView): void {
     node.views[kind] = view
+    this.differing.forget()
     for (const each of this.#refuseDiffering()) this.changed(each)
   }
 
   /** Why statements would mean something else on `node` than on the primary. `undefined`: no difference is known. */
   differenceOf(node: Node): NodeProblem | undefined {
     const primary = this.#lastPrimary
-    const reason = primary && differenceOf(node.views, primary.views, node.role === 'primary' && !node.balanced)
+    if (primary === undefined) return undefined
+
+    const views = { own: node.views, primary: primary.views, hasReadPool: this.differing.hasReadPool }
+    const reason = differenceOf(views, node.role === 'primary' && !node.balanced)
     return reason === undefined ? undefined : { reason }
+  }
+
+  /** @internal The replicas that would give the read pool, or the other pools, other rows than the primary. */
+  unfitFor(isReadPool: boolean): Differences {
+    return this.differing.of(this.nodes, this.#lastPrimary, isReadPool)
   }
 
   /**

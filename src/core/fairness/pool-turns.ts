@@ -12,10 +12,9 @@
 
 import type { Clock, Timer } from '../support/clock.js'
 import { queueMicrotask } from '../support/timers.js'
-import { untilAborted } from '../support/until-aborted.js'
 import type { ConnectionWait } from './connection-wait.js'
 import { FairQueue, type HasRoom, type Leave } from './fair-queue.js'
-import type { PoolShares, Releasable, SeparateShare, Share } from './pool-shares.js'
+import type { PoolShares, Share } from './pool-shares.js'
 
 /** Takes a request out of its queue, so that it is never answered. Does nothing after the answer. */
 export type Withdraw = () => void
@@ -68,7 +67,7 @@ export class PoolTurns<L> {
   take(free: { take(): L | undefined }, share: Share | undefined): L | undefined {
     const shares = this.#pool.shares?.()
     if (!shares?.appliesTo(share)) return free.take()
-    if (shares.isFull(share) || mustPrepare(share)) return undefined
+    if (shares.isFull(share)) return undefined
 
     // The place comes first, because the pool calls the application's listeners, which may ask for another connection.
     const leave = shares.enter(share)
@@ -100,7 +99,7 @@ export class PoolTurns<L> {
     return this.#acquire(wait, waitForShare).then(
       lease => {
         if (leaveShare !== undefined) this.#shareSlots.set(lease, leaveShare)
-        return mustPrepare(share) ? prepared(lease as L & Releasable, share as SeparateShare, signal) : lease
+        return lease
       },
       error => {
         leaveShare?.()
@@ -159,19 +158,5 @@ export class PoolTurns<L> {
       if (firstWait === undefined) takeTurn()
       else waitInLine(firstWait(takeTurn))
     })
-  }
-}
-
-function mustPrepare(share: Share): boolean {
-  return typeof share === 'object' && share.mustPrepare
-}
-
-async function prepared<L extends Releasable>(lease: L, share: SeparateShare, signal: AbortSignal | undefined): Promise<L> {
-  try {
-    await untilAborted(share.prepare(lease), signal)
-    return lease
-  } catch (error) {
-    lease.release(true)
-    throw error
   }
 }

@@ -22,7 +22,7 @@ export interface GatherContext<L extends Lease> {
   readonly cluster: Cluster
   readonly nodes: ReadonlyMap<Node, EngineNode<L>>
   readonly clock: Clock
-  readonly connections: Pick<QuorumConnections<L>, 'acquire' | 'poll' | 'isOnlyQueued'>
+  readonly connections: Pick<QuorumConnections<L>, 'take' | 'acquire' | 'poll' | 'isOnlyQueued'>
 }
 
 interface Answered<L extends Lease> extends NodeLease<L> {
@@ -148,7 +148,7 @@ async function queryOne<L extends Lease>(
   const target = context.nodes.get(node)!
   awaited.add(node)
   try {
-    const lease = target.take() ?? (await context.connections.acquire(target, signal))
+    const lease = context.connections.take(target) ?? (await context.connections.acquire(target, signal))
     return await queryPosition({ node, lease }, target, timeoutMs, context)
   } finally {
     awaited.delete(node)

@@ -7,7 +7,10 @@
  *
  * A read that the primary can take over leaves at the timeout, as any read leaves an overloaded replica.
  */
+
+import { acquireFrom } from '../execution/acquire-from.js'
 import type { EngineNode, Lease } from '../execution/engine.js'
+import type { SeparatePool, Share } from '../fairness/pool-shares.js'
 import type { Node } from '../node/node.js'
 import { isFull } from '../routing/moves.js'
 import { isForReplicasOnly, type ReadPlacement } from '../routing/replicas-only.js'
@@ -22,16 +25,22 @@ export class StillQueued extends Error {}
 export class QuorumConnections<L extends Lease, N extends EngineNode<L> = EngineNode<L>> {
   readonly #parts: ReadingParts<L, N>
   readonly #placement: ReadPlacement
+  readonly #share: SeparatePool | undefined
   /** The servers whose pool was full when the read arrived. */
   readonly #queuedAt = new Set<Node>()
 
-  constructor(parts: ReadingParts<L, N>, placement: ReadPlacement) {
+  constructor(parts: ReadingParts<L, N>, placement: ReadPlacement, share?: Share) {
+    this.#share = typeof share === 'object' ? share : undefined
     this.#parts = parts
     this.#placement = placement
   }
 
   get #mustQueue(): boolean {
     return !this.#parts.context.cluster.writable || isForReplicasOnly(this.#placement)
+  }
+
+  take(pool: EngineNode<L>): L | undefined {
+    return pool.take(undefined, this.#share)
   }
 
   /** Waits for a connection. Rejects with the pool's error, or with {@link StillQueued}. */
@@ -47,7 +56,7 @@ export class QuorumConnections<L extends Lease, N extends EngineNode<L> = Engine
     const unwatch = this.#mayQueueAt(node) ? router.overload.watch(node, neverMove, inFlight) : undefined
 
     try {
-      const lease = await pool.acquired(undefined, signal)
+      const lease = await acquireFrom(pool, { signal, share: this.#share })
       if (unwatch !== undefined) router.overload.noteAdvance(node)
       return lease
     } catch (error) {

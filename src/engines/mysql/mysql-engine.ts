@@ -20,13 +20,15 @@
  * - **The token store's table is replicated,** so a promoted replica may have older rows. Only rows of the
  *   present primary's term count (`tables/mysql-token-store.ts`).
  */
+import type { PoolOptions } from 'mysql2'
 import { type Authority, authorityLimitMs } from '../../core/cluster/authority.js'
 import type { Engine } from '../../core/execution/engine.js'
 import type { Clock } from '../../core/support/clock.js'
 import { ConfigurationError } from '../../core/support/errors.js'
 import { DEFAULTS } from '../sql/config.js'
+import { READER_OPTIONS } from '../sql/connections/separate-pools.js'
 import { functionAuthority } from '../sql/function-authority.js'
-import { joiningSpec, type MysqlNodeSpec, type TidemarkConfig } from './config.js'
+import { joiningSpec, type MysqlNodeSpec, optionsOf, type TidemarkConfig } from './config.js'
 import { entryBoard } from './connections/entry-board.js'
 import { MysqlNode } from './connections/mysql-node.js'
 import type { Driver } from './driver/driver.js'
@@ -35,21 +37,24 @@ import { onOwnWire } from './driver/wire.js'
 import { POSITION } from './server/internal-queries.js'
 import { incarnationOf } from './server/positions.js'
 
-/** `onNode` gets each node before it opens a connection. */
+/** `onNode` gets each node before it opens a connection. `readerSpec`: see `TwoPools.readerSpec`. */
 export function mysqlEngine(
   driver: Driver,
   clock: Clock,
   config: TidemarkConfig,
   onNode?: (node: MysqlNode) => void,
+  readerSpec?: () => MysqlNodeSpec | undefined,
 ): Engine<MysqlNodeSpec, MysqlNode> {
   const { connectTimeoutMs: waitMs, pollTimeoutMs = DEFAULTS.pollTimeoutMs } = config
+  const readerOptions = () => readerSpec?.()?.options ?? Reflect.get(config.pool ?? {}, READER_OPTIONS)
+  const complete = (options: PoolOptions) => optionsOf({ config: options }, config, driver)
   const connected = new WeakMap<object, MysqlNode>()
   let onFull: ((node: MysqlNode['node'], error: unknown) => void) | undefined
   return {
     authority: authorityOf(config, driver, clock, authorityLimitMs(pollTimeoutMs)),
     connect(spec, cluster) {
       const nodes = () => cluster.nodes.flatMap(each => connected.get(each) ?? [])
-      const target = new MysqlNode(spec, { cluster, driver, clock, waitMs, pollTimeoutMs, nodes })
+      const target = new MysqlNode(spec, { cluster, driver, clock, waitMs, pollTimeoutMs, nodes, readerOptions, complete })
       target.onFull = error => onFull?.(target.node, error)
       connected.set(target.node, target)
       onNode?.(target)

@@ -1,30 +1,33 @@
 /**
- * What `db.primary.pool` and `db.replica.pool` have in common. They stand for an application's write pool and read pool, but
- * have no connections of their own: like `db.pool`, they use those of each server. `pool-options.ts` has their routing.
+ * What `db.primary.pool` and `db.replica.pool` have in common. They stand for an application's write pool and read pool.
+ * Each uses the ordinary connections of its own servers, and the read pool has separate ones to the primary
+ * (`connections/separate-pools.ts`). `pool-options.ts` has their routing.
  *
- * Nothing here takes effect before one of them is used, so other programs keep their pool's size and their connections.
+ * Nothing here takes effect before one of them is used, so other programs keep their connections.
  */
 
 import type { Cluster } from '../../core/cluster/cluster.js'
+import { READ_POOL } from '../../core/fairness/pool-shares.js'
 import type { Node } from '../../core/node/node.js'
+import { withoutServerSuffix } from './connections/separate-pools.js'
 import type { PoolKind } from './dialect.js'
 import type { SqlNodeSpec } from './node-specs.js'
 import type { PoolSide } from './options/query-options.js'
 import { sideOfNode } from './options/side-of-node.js'
 import { OpenWork } from './send/open-work.js'
-import { checkLogins, type Login } from './send/refusals.js'
+import { refuseGivenPools } from './send/refusals.js'
 
 export const KINDS: Readonly<Record<PoolSide, PoolKind>> = Object.freeze({
   primary: { side: 'primary', share: 'write' },
-  replica: { side: 'replica', share: 'read' },
+  replica: { side: 'replica', share: READ_POOL },
 })
 
 /** What the two pools need of an engine's node. */
 export interface SharedNode {
   readonly node: Node
-  readonly spec: Login & Pick<SqlNodeSpec, 'definesCluster'>
-  /** From now on, each pool's clients leave a connection for the other's (`core/fairness/pool-shares.ts`). Idempotent. */
-  divide(): void
+  readonly spec: SqlNodeSpec
+  /** New connections get the user of another server's configuration, or with `undefined` their own again. */
+  useLoginOf(spec: SqlNodeSpec | undefined): void
   replaceConnections(): void
 }
 
@@ -36,6 +39,9 @@ export class TwoPools {
   readonly #sides = new WeakMap<Node, PoolSide>()
   readonly #used = new Set<PoolSide>()
   readonly #ended = new Set<PoolSide>()
+  #cluster: Cluster | undefined
+  /** The first server that was configured for each side. It counts even after its removal, so that no pool gains rights. */
+  #specs: Partial<Record<PoolSide, SqlNodeSpec>> = {}
   #closed: Promise<void> | undefined
   #onClosed = () => {}
 
@@ -45,24 +51,47 @@ export class TwoPools {
   }
 
   /** Call it for each opening of the database. */
-  follow(cluster: Cluster): void {
+  follow(cluster: Cluster, specs: readonly SqlNodeSpec[]): void {
+    this.#cluster = cluster
+    this.#specs = {}
+    for (const spec of specs) this.noteServer(spec)
     this.#used.clear()
     this.#closed = new Promise(resolve => (this.#onClosed = resolve))
     cluster.onChange(() => this.#used.size > 0 && this.#updateNodes())
   }
 
-  /** Call it before each statement or checkout. Throws `ConfigurationError` if the replica pool would gain rights. */
+  /** The server whose login and options the read pool has on the primary. `undefined`: no replica was ever configured. */
+  get readerSpec(): SqlNodeSpec | undefined {
+    return this.#specs.replica
+  }
+
+  /** Whether the replicas are configured with another user than the primary. */
+  get hasTwoUsers(): boolean {
+    const { primary, replica } = this.#specs
+    return (
+      primary !== undefined && replica !== undefined && withoutServerSuffix(primary.user) !== withoutServerSuffix(replica.user)
+    )
+  }
+
+  noteServer(spec: SqlNodeSpec): void {
+    this.#specs[configuredSideOf(spec)] ??= spec
+  }
+
+  /** Call it before each statement or checkout. Throws `ConfigurationError` if the replica pool cannot have its own connections. */
   use(side: PoolSide): void {
     if (this.#used.has(side)) return
 
-    if (side === 'replica') checkLogins(this.#nodes().map(({ spec }) => spec))
+    if (side === 'replica') {
+      refuseGivenPools(this.#nodes().map(({ spec }) => spec))
+      this.#cluster?.differing.useReadPool()
+    }
     this.#used.add(side)
     this.#updateNodes()
   }
 
   /** Throws `ConfigurationError` if the replica pool is in use, and would be refused with this server. */
-  checkJoining(joining: Login): void {
-    if (this.#used.has('replica')) checkLogins([...this.#nodes().map(({ spec }) => spec), joining])
+  checkJoining(joining: SqlNodeSpec): void {
+    if (this.#used.has('replica')) refuseGivenPools([joining])
   }
 
   /**
@@ -79,7 +108,7 @@ export class TwoPools {
     closed.then(this.#onClosed, this.#onClosed)
   }
 
-  /** After a promotion, open connections have the other pool's setup, which may even have made them read-only. */
+  /** After a promotion, open connections have the other pool's login and setup, which may even have made them read-only. */
   #updateNodes(): void {
     for (const target of this.#nodes()) {
       const earlier = this.#sides.get(target.node)
@@ -87,8 +116,15 @@ export class TwoPools {
       if (side === earlier) continue
 
       this.#sides.set(target.node, side)
-      if (earlier === undefined) target.divide()
-      else target.replaceConnections()
+      const otherSide = side === configuredSideOf(target.spec) ? undefined : this.#specs[side]
+      if (earlier === undefined && otherSide === undefined) continue
+
+      target.useLoginOf(otherSide)
+      target.replaceConnections()
     }
   }
+}
+
+function configuredSideOf({ definesCluster }: SqlNodeSpec): PoolSide {
+  return definesCluster ? 'primary' : 'replica'
 }

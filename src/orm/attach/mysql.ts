@@ -6,8 +6,7 @@ import { checkedDriver, type Driver } from '../../engines/mysql/driver/driver.js
 import { PoolError } from '../../engines/mysql/driver/driver-errors.js'
 import type { RoutedConnection } from '../../engines/mysql/pool/routed-connection.js'
 import { IS_EMPTY } from '../../engines/sql/connections/empty-set-up.js'
-import { mergedConfig } from './merged-config.js'
-import { READ_ONLY_MODE } from './mysql-read-only.js'
+import { mergedConfig, ownPoolOptions } from './merged-config.js'
 import { settingsIn, settingsOn } from './mysql-settings.js'
 import type { AttachedDatabase, AttachOptions } from './options.js'
 import type { DriverOptions, OrmEngine, OrmSettings, PoolLimits } from './orm-engine.js'
@@ -39,7 +38,7 @@ export function ormEngine(driver: Driver): OrmEngine {
     destinationOf({ socketPath, host, port, database, user }: PoolOptions) {
       return { address: socketPath || `${host || 'localhost'}:${port || 3306}`, database, user }
     },
-    readOnly: READ_ONLY_MODE,
+    poolOptions: (settings, options) => ownPoolOptions(settings, limitsFor(options), options),
     settingsIn,
     settingsOn,
     create(settings, options) {
@@ -64,8 +63,11 @@ export function ormEngine(driver: Driver): OrmEngine {
 }
 
 function configOf(settings: OrmSettings, options: AttachOptions): TidemarkConfig {
-  const limitsOf = ({ limits }: OrmSettings) => (limits ? poolOptionsOf(limits, options.pool) : {})
-  return mergedConfig(settings, limitsOf, options) as TidemarkConfig
+  return mergedConfig(settings, limitsFor(options), options) as TidemarkConfig
+}
+
+function limitsFor({ pool }: AttachOptions): (settings: OrmSettings) => DriverOptions {
+  return ({ limits }) => (limits ? poolOptionsOf(limits, pool) : {})
 }
 
 function poolOptionsOf(limits: PoolLimits, given: { readonly connectionLimit?: number } | undefined): DriverOptions {

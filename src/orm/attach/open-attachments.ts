@@ -49,6 +49,7 @@ async function start(engine: OrmEngine, lifecycle: Lifecycle, openings: readonly
   try {
     await tryConnection(engine, db, openings)
     await lifecycle.compareConnections()
+    await lifecycle.tryReadPool()
     lifecycle.releaseProcess()
     if (openings.some(each => each.isOrmClosed())) throw new ConfigurationError('the ORM was closed before attach() had finished')
   } catch (error) {

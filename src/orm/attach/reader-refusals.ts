@@ -1,49 +1,66 @@
 /**
- * Refuses a reader whose reads would change when they move to the primary, where they get a connection of the writer. A
- * difference that affects only some reads, such as a limit or a timeout, may be intended, and is logged instead.
+ * Refuses a reader whose reads would change on another reader's replica, because any replica may serve any reader. A difference
+ * that affects only some reads, such as a limit or a timeout, may be intended, and is logged instead. Readers may differ from the
+ * writer in all but their database, because they have their own connections to the primary.
  *
  * The configurations are always compared. What a hook sets shows only on a connection, so those are compared too, but only
  * where the servers answer: a replica that is down must not keep the application from starting.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { ConfigurationError } from '../../core/support/errors.js'
-import { READ_ONLY_USER } from '../../engines/sql/send/refusals.js'
+import { withoutServerSuffix } from '../../engines/sql/connections/separate-pools.js'
 import type { Member } from './member.js'
 import { onNode } from './on-node.js'
-import type { AttachedNode, OrmEngine, OrmSettings } from './orm-engine.js'
+import type { AttachedNode, DriverOptions, OrmEngine, OrmSettings } from './orm-engine.js'
 
 const MIN_WAIT_MS = 5_000
 /** The options of `pg` and `mysql2` that hold the application's functions for converting values. */
 const PARSERS = ['types', 'typeCast']
 
-/** Compares the configurations. `undefined`: the reader fits. */
-export function refusalOfReader(engine: OrmEngine, reader: Member, writer: Member): ConfigurationError | undefined {
-  const other = configuredIn(engine, writer.settings)
+interface Others {
+  readonly writer: Member
+  /** The reader with which all others must agree. */
+  readonly first: Member
+}
 
+/** Compares the configurations. `undefined`: the reader fits. */
+export function refusalOfReader(engine: OrmEngine, reader: Member, { writer, first }: Others): ConfigurationError | undefined {
+  const { database } = engine.destinationOf(writer.settings.primary)
   for (const server of [reader.settings.primary, ...reader.settings.replicas]) {
-    const own = configuredIn(engine, { ...reader.settings, primary: server })
+    const own = engine.destinationOf(server).database
+    if (own !== database) return refusal(reader, writer, 'database', own, database)
+  }
+
+  const [other = {}] = configuredIn(engine, first.settings)
+  for (const own of configuredIn(engine, reader.settings)) {
     const setting = Object.keys({ ...own, ...other }).find(name => own[name] !== other[name])
-    if (setting !== undefined) return refusal(reader, setting, own[setting], other[setting])
+    if (setting !== undefined) return refusal(reader, first, setting, own[setting], other[setting])
   }
   return undefined
 }
 
-function configuredIn(engine: OrmEngine, { primary, session }: OrmSettings): Record<string, string | undefined> {
-  const { user, database } = engine.destinationOf(primary)
-  return { user, database, ...engine.settingsIn(primary), ...session }
+function configuredIn(engine: OrmEngine, settings: OrmSettings): Record<string, string | undefined>[] {
+  return serversToRead(settings).map(server => {
+    const user = withoutServerSuffix(engine.destinationOf(server).user)
+    return { user, ...engine.settingsIn(server), ...settings.session }
+  })
+}
+
+function serversToRead({ primary, replicas }: OrmSettings): readonly DriverOptions[] {
+  return replicas.length > 0 ? replicas : [primary]
 }
 
 /** Returns lines for the log. Two functions may well do the same, which cannot be checked, so they are no reason to refuse. */
-export function compareParsers({ name, settings: own }: Member, { settings: other }: Member): string[] {
-  if (own.hasOrmParsers && other.hasOrmParsers) return []
+export function compareParsers({ name, settings: own }: Member, first: Member): string[] {
+  if (own.hasOrmParsers && first.settings.hasOrmParsers) return []
 
-  const servers = [own.primary, ...own.replicas]
+  const [other] = serversToRead(first.settings)
   const differs = (option: string) =>
-    servers.some(server => server[option] && !isDeepStrictEqual(server[option], other.primary[option]))
+    serversToRead(own).some(server => server[option] && !isDeepStrictEqual(server[option], other?.[option]))
 
   return PARSERS.filter(differs).map(
     option =>
-      `${name} and the writer have different functions in the option ${option}. A read that moves to the primary uses the writer's, so its values may differ. Define ${option} once, and pass it to both`,
+      `${name} and ${first.name} have different functions in the option ${option}. Any replica may serve any reader, so a read's values may differ. Define ${option} once, and pass it to both`,
   )
 }
 
@@ -55,44 +72,44 @@ interface Comparison {
 }
 
 /**
- * Rejects with {@link ConfigurationError} if a replica's connections differ from the primary's in what a hook has set.
+ * Rejects with {@link ConfigurationError} if a replica's connections differ from another's in what a hook has set.
  * Resolves to a line for the log about each difference that is tolerated.
  * A difference between the servers' own defaults is left to the engine, because it may appear at any time.
  */
 export async function compareConnections({ engine, nodes, waitMs = 0, ownerOf }: Comparison): Promise<string[]> {
-  const primary = nodes.find(({ node }) => node.role === 'primary' && node.usable)
   const replicas = nodes.filter(({ node }) => node.role === 'replica')
-  if (primary === undefined || replicas.length === 0) return []
+  if (new Set(replicas.map(ownerOf)).size < 2) return []
 
-  const ask = (node: AttachedNode) => onNode(node, Math.max(waitMs, MIN_WAIT_MS), engine.settingsOn)
-  const [ofPrimary, ...ofReplicas] = await Promise.all([primary, ...replicas].map(ask))
+  const ask = async (node: AttachedNode) => {
+    const settings = await onNode(node, Math.max(waitMs, MIN_WAIT_MS), engine.settingsOn)
+    return settings === undefined ? [] : [{ reader: ownerOf(node), settings }]
+  }
+  const [first, ...others] = (await Promise.all(replicas.map(ask))).flat()
+  if (first === undefined) return []
 
   const lines = new Set<string>()
-  for (const [index, settings = {}] of ofReplicas.entries()) {
-    const reader = ownerOf(replicas[index]!)
-
+  for (const { reader, settings } of others.filter(each => each.reader !== first.reader)) {
     for (const [name, own] of Object.entries(settings)) {
-      const other = ofPrimary?.[name]
+      const other = first.settings[name]
       if (other === undefined || own.key === other.key || (own.isDefault && other.isDefault)) continue
-      if (!own.mayDiffer) throw refusal(reader, name, own.shown, other.shown)
-      lines.add(warning(reader, name, own.shown, other.shown))
+      if (!own.mayDiffer) throw refusal(reader, first.reader, name, own.shown, other.shown)
+
+      const found = difference(reader, first.reader, name, own.shown, other.shown)
+      lines.add(`${found}. Any replica may serve any reader. If your reads depend on it, give both the same ${name}`)
     }
   }
   return [...lines]
 }
 
-function refusal(reader: Member, setting: string, own: string | undefined, other: string | undefined): ConfigurationError {
-  const recipe = setting === 'user' ? `. ${READ_ONLY_USER}` : ''
+type Value = string | undefined
+
+function refusal(reader: Member, compared: Member, setting: string, own: Value, other: Value): ConfigurationError {
   return new ConfigurationError(
-    `attach(): ${difference(reader, setting, own, other)}. A read that moves to the primary could not keep it. Give both the same ${setting}, or leave this instance out of readers${recipe}`,
+    `attach(): ${difference(reader, compared, setting, own, other)}. A read may run on either server. Give both the same ${setting}, or leave this instance out of readers`,
   )
 }
 
-function warning(reader: Member, setting: string, own: string, other: string): string {
-  return `${difference(reader, setting, own, other)}. A read that moves to the primary gets the writer's. If your reads depend on it, give both the same ${setting}`
-}
-
-function difference({ name }: Member, setting: string, own: string | undefined, other: string | undefined): string {
-  const quoted = (value: string | undefined) => (value ? `"${value}"` : 'none')
-  return `${name} has another ${setting} than the writer: ${quoted(own)}, and the writer has ${quoted(other)}`
+function difference({ name }: Member, compared: Member, setting: string, own: Value, other: Value): string {
+  const quoted = (value: Value) => (value ? `"${value}"` : 'none')
+  return `${name} has another ${setting} than ${compared.name}: ${quoted(own)}, and ${compared.name} has ${quoted(other)}`
 }

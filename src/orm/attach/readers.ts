@@ -1,12 +1,15 @@
 /**
  * Joins the settings of a writer and its readers into those of one ORM with `replication`, so that `keepRouting` does the rest.
  *
- * Connections belong to servers and not to instances, because a read may move. So a server's role decides whose hooks set up
- * its connections. Going by the address alone would give a promoted replica the reader's hooks, which may make it read-only.
+ * A server's role decides whose hooks set up its ordinary connections. Going by the address alone would give a promoted replica
+ * the reader's hooks, which may make it read-only. The read pool's own connections to the primary get the first reader's.
  */
+import type { SeparatePool } from '../../core/fairness/pool-shares.js'
 import { ConfigurationError } from '../../core/support/errors.js'
+import { separatePoolOf, serverSuffixOf } from '../../engines/sql/connections/separate-pools.js'
 import { sideOfNode } from '../../engines/sql/options/side-of-node.js'
 import type { Member } from './member.js'
+import type { AttachOptions } from './options.js'
 import type { AttachedNode, Connection, DriverOptions, OrmEngine, OrmSettings } from './orm-engine.js'
 import { refusalOfReader } from './reader-refusals.js'
 
@@ -17,6 +20,7 @@ export class Readers {
   readonly #writer: Member
   readonly #readers: readonly Member[]
   readonly #nodes: () => readonly AttachedNode[]
+  readonly #owners = new Map<SeparatePool, Member>()
 
   constructor(engine: OrmEngine, [writer, ...readers]: readonly Member[], nodes: () => readonly AttachedNode[]) {
     this.#engine = engine
@@ -40,17 +44,36 @@ export class Readers {
     const current = (member: Member): Member => (member === changed ? { name: member.name, settings, isOpen: true } : member)
     const writer = current(this.#writer)
 
-    const isKept = (reader: Member) => (reader.isOpen && !reader.pending) || !this.#refusalOf(reader, writer)
-    return this.#join(writer, this.#readers.map(current).filter(isKept))
+    const readers = this.#readers.map(current)
+    const isCurrent = (reader: Member) => reader.isOpen && !reader.pending
+    const isKept = (reader: Member) => isCurrent(reader) || !this.#refusalOf(reader, writer, readers.find(isCurrent) ?? reader)
+    return this.#join(writer, readers.filter(isKept))
+  }
+
+  /** For a reader with `replication`: its pool for the primary, which has connections of its own. */
+  primaryPoolOf(reader: Member, options: () => AttachOptions): SeparatePool {
+    const known = new WeakMap<OrmSettings, DriverOptions>()
+    const optionsOf = (settings: OrmSettings): DriverOptions => {
+      if (!known.has(settings)) known.set(settings, this.#engine.poolOptions(withoutHooks(settings), options()))
+      return known.get(settings) as DriverOptions
+    }
+
+    const pool = { isReadOnly: false, options: () => optionsOf(reader.settings) }
+    this.#owners.set(pool, reader)
+    return pool
   }
 
   /** The instance whose hooks set up this connection. */
   ownerOf(connection: Connection): Member {
+    const pool = separatePoolOf(connection)
+    if (pool !== undefined) return this.#owners.get(pool) ?? this.#firstReader
+
     // mysql2 keeps its options in `config`, and pg on the client.
-    const { host, port, socketPath } = Reflect.get(connection, 'config') ?? connection
+    const { host, port, socketPath, user } = Reflect.get(connection, 'config') ?? connection
     const address = this.#addressOf({ host, port, socketPath })
 
-    const node = this.#nodes().find(({ spec }) => spec.address === address)
+    const atAddress = this.#nodes().filter(({ spec }) => spec.address === address)
+    const node = atAddress.find(({ spec }) => serverSuffixOf(spec.user) === serverSuffixOf(user)) ?? atAddress[0]
     return node === undefined ? this.#writer : this.ownerOfNode(node)
   }
 
@@ -60,13 +83,19 @@ export class Readers {
 
     const isOfNode = ({ primary }: OrmSettings) => this.#addressOf(primary) === node.spec.address
     const named = this.#readers.find(({ settings }) => readServersOf(settings).some(isOfNode))
-    return named ?? this.#readers[0]!
+    return named ?? this.#firstReader
+  }
+
+  /** The one that supplies the first replica, and with it the read pool's login on the primary. */
+  get #firstReader(): Member {
+    const isReplica = (server: OrmSettings) => !this.#isSameServer(server, this.#writer.settings)
+    return this.#readers.find(({ settings }) => readServersOf(settings).some(isReplica)) ?? this.#readers[0]!
   }
 
   #join(writer: Member, readers: readonly Member[]): OrmSettings {
     refuseReplication(writer)
     for (const reader of readers) {
-      const refusal = this.#refusalOf(reader, writer)
+      const refusal = this.#refusalOf(reader, writer, readers[0] ?? reader)
       if (refusal !== undefined) throw refusal
     }
 
@@ -79,15 +108,16 @@ export class Readers {
       primary: withoutHook(writer.settings.primary),
       replicas: ofReplicas.map(({ primary }) => withoutHook(primary)),
       readers: ofReplicas,
+      onlyReader: ofReplicas.length === 0 && all[1] !== undefined ? withoutHooks(all[1]) : undefined,
       limits: writer.settings.limits,
       setUp: connection => setUpWith(this.ownerOf(connection).settings, connection),
       setUpHooks: () => hooksOf(members),
     }
   }
 
-  #refusalOf(reader: Member, writer: Member): ConfigurationError | undefined {
+  #refusalOf(reader: Member, writer: Member, first: Member): ConfigurationError | undefined {
     const hasOtherPrimary = reader.settings.replicas.length > 0 && !this.#isSameServer(reader.settings, writer.settings)
-    if (!hasOtherPrimary) return refusalOfReader(this.#engine, reader, writer)
+    if (!hasOtherPrimary) return refusalOfReader(this.#engine, reader, { writer, first })
 
     const [own, other] = [reader, writer].map(({ settings }) => this.#addressOf(settings.primary))
     return new ConfigurationError(
@@ -95,9 +125,10 @@ export class Readers {
     )
   }
 
-  /** A `stream` function, as of a cloud's connector, leads to its own server whatever the address. */
+  /** A `stream` function, as of a cloud's connector, leads to its own server whatever the address. So does a user's suffix. */
   #isSameServer({ primary: one }: OrmSettings, { primary: other }: OrmSettings): boolean {
-    return one.stream === other.stream && this.#addressOf(one) === this.#addressOf(other)
+    const [own, others] = [one, other].map(options => serverSuffixOf(this.#engine.destinationOf(options).user))
+    return own === others && one.stream === other.stream && this.#addressOf(one) === this.#addressOf(other)
   }
 
   #addressOf(options: DriverOptions): string {
@@ -124,13 +155,17 @@ function withoutHook({ onConnect: _, ...others }: DriverOptions): DriverOptions 
   return others
 }
 
-export async function setUpWith({ setUp, primary }: OrmSettings, connection: Connection): Promise<void> {
+function withoutHooks(settings: OrmSettings): OrmSettings {
+  return { ...settings, primary: withoutHook(settings.primary) }
+}
+
+async function setUpWith({ setUp, primary }: OrmSettings, connection: Connection): Promise<void> {
   await setUp?.(connection)
   await (primary.onConnect as Hook | undefined)?.(connection)
 }
 
 /** Runs at each checkout, so it builds only one list. */
-export function hooksOf(members: readonly Member[]): unknown[] {
+function hooksOf(members: readonly Member[]): unknown[] {
   const hooks: unknown[] = []
   for (const { settings } of members) {
     const { setUp, setUpHooks, primary } = settings

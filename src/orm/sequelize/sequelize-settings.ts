@@ -1,3 +1,4 @@
+import { separatePoolOf } from '../../engines/sql/connections/separate-pools.js'
 import { query } from '../attach/attachment.js'
 import { type OtherServer, withCurrentLogin } from '../attach/current-login.js'
 import type { Connection, DriverOptions, OrmEngine, OrmSettings } from '../attach/orm-engine.js'
@@ -57,8 +58,13 @@ function driverOptionsOf(sequelize: Sequelize, own: ServerConfig, engine: OrmEng
   return withCurrentLogin('the hook beforeConnect', sequelize.hasHook('beforeConnect'), compute)
 }
 
-/** A server that Sequelize does not know gets the primary's configuration with its own address. */
+/**
+ * A server that Sequelize does not know gets the primary's configuration with its own address. The read pool's connections
+ * to the primary get the first replica's, because a hook may choose a role by it.
+ */
 function configFor(connection: Connection, write: ServerConfig, read: readonly ServerConfig[]): ServerConfig {
+  if (separatePoolOf(connection)?.isReadOnly) return read[0] ?? write
+
   const { host, port }: OtherServer = Reflect.get(connection, 'config') ?? connection
   const known = [write, ...read].find(config => config.host === host && Number(config.port) === Number(port))
   return known ?? { ...write, host, port }

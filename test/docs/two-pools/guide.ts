@@ -71,12 +71,17 @@ export function codeWith(part: string): string {
 }
 
 /** Runs the guide's code that contains `part`. */
-export function runGuide<T>(servers: Servers, part: string, { names, only, changes = {}, result }: Run): Promise<T> {
+export function runGuide<T>(servers: Servers, part: string, run: Run): Promise<T> {
+  return runProgram(servers, codeWith(part), run)
+}
+
+/** As {@link runGuide}, for code that the manual no longer has. */
+export function runProgram<T>(servers: Servers, program: string, { names, only, changes = {}, result }: Run): Promise<T> {
   const { cluster, engine } = servers
   const modules = modulesFor(engine)
   const scope = { primary: cluster.url('primary'), replicas: [cluster.url(REPLICA)], secret: SECRET, modules, ...names }
 
-  let code = codeWith(part)
+  let code = program
   if (only !== undefined) code = code.match(only)!.join('\n')
   for (const [text, by] of Object.entries(changes)) code = code.replaceAll(text, () => by)
   code = asFunctionBody(code)

@@ -1,4 +1,4 @@
-/** The recipe for a read-only database user in docs/reference/two-pools.md. The replica is paused. */
+/** Two database objects in one request, of which the second has a read-only user. The replica is paused. */
 import express, { type Express } from 'express'
 import knex, { type Knex } from 'knex'
 import { describe, expect, onTestFinished, test } from 'vitest'
@@ -6,16 +6,32 @@ import { EMPTY_HISTORY } from '../../../src/core/token/history.js'
 import type { Tidemark } from '../../../src/engines/postgres/index.js'
 import { grantsFor } from '../../../src/engines/postgres/server/grants.js'
 import { readYourWrites } from '../../../src/http/express.js'
-import { attach } from '../../../src/orm/knex/index.js'
 import { Browser } from '../../examples/browser.js'
 import { describeEachEngine, newId, REPLICA, WHERE } from '../../orm/servers.js'
 import { DRIVERS, type Row } from '../../rules/table/drivers.js'
-import { SECRET } from '../../support/database.js'
-import { listen, runGuide } from './guide.js'
+import { listen, runGuide, runProgram } from './guide.js'
 
 /** Without TLS, a password would need MySQL's public key. */
 const PASSWORD = { postgres: 'secret', mysql: '' }
-const RECIPE = 'docs/reference/two-pools.md#a-read-only-database-user'
+const WITH_POOLS = `import { readYourWrites } from 'tidemark/express'
+import { tidemark } from 'tidemark/postgres'
+
+const forWrites = await tidemark({ guarantee: 'read-your-writes', primary, replicas, secret })
+const forReads = await tidemark({
+  name: 'reads',
+  guarantee: 'read-your-writes',
+  primary: process.env.READ_ONLY_PRIMARY_URL,
+  replicas: process.env.READ_ONLY_REPLICA_URL,
+  secret,
+})
+app.use(readYourWrites(forWrites), readYourWrites(forReads))
+
+const writePool = forWrites.primary.pool
+const readPool = forReads.replica.pool`
+const WITH_KNEX = `import { attach } from 'tidemark/knex'
+
+const forWrites = await attach(writer, { guarantee: 'read-your-writes', secret, replicas })
+const forReads = await attach(newKnex(url), { name: 'reads', guarantee: 'read-your-writes', secret, readers: [reader] })`
 const GRANTS = {
   postgres: ["CREATE ROLE reader LOGIN PASSWORD 'secret'", 'GRANT SELECT ON notes, here TO reader', grantsFor(['reader'])],
   mysql: [
@@ -58,15 +74,14 @@ describeEachEngine(
         changes,
         result: '{ forWrites, forReads, writePool, readPool }',
       }
-      const { writePool, readPool, ...databases } = await runGuide<Databases & Row>(servers, 'READ_ONLY_REPLICA_URL', run)
+      const { writePool, readPool, ...databases } = await runProgram<Databases & Row>(servers, WITH_POOLS, run)
       return { ...databases, write: sql => driver.query(writePool, sql), read: sql => driver.query(readPool, sql) }
     }
 
     async function withKnex(app: Express): Promise<Setup> {
       const [writer, reader] = [newKnex(servers.cluster.url('primary')), newKnex(asReader(REPLICA))]
-      const changes = { "knex({ client: 'pg', connection: process.env.READ_ONLY_PRIMARY_URL! })": 'newKnex(url)' }
-      const run = { names: { writer, reader, newKnex, url: asReader('primary') }, changes, result: '{ forWrites, forReads }' }
-      const databases = await runGuide<Databases>(servers, 'const readOnlyPrimary', run)
+      const run = { names: { writer, reader, newKnex, url: asReader('primary') }, result: '{ forWrites, forReads }' }
+      const databases = await runProgram<Databases>(servers, WITH_KNEX, run)
 
       app.use(readYourWrites(databases.forWrites), readYourWrites(databases.forReads))
       return { ...databases, write: sql => writer.raw(sql).then(), read: async sql => driver.rowsIn(await reader.raw(sql)) }
@@ -147,15 +162,6 @@ describeEachEngine(
       }
 
       expect(await names.forWrites.session().run(() => names.forReads.session().run(job))).toEqual([{ id }])
-    })
-
-    test('both refusals of a second user name the recipe', async () => {
-      const names = { replicas: [asReader(REPLICA)] }
-      const { forWrites } = await withPools(express(), {}, names)
-      await expect(driver.query(forWrites.replica.pool, WHERE)).rejects.toThrow(RECIPE)
-
-      const readers = [newKnex(asReader(REPLICA))]
-      await expect(attach(newKnex(servers.cluster.url('primary')), { secret: SECRET, readers })).rejects.toThrow(RECIPE)
     })
   },
   engine => ['CREATE TABLE salaries (id int)', ...GRANTS[engine]],

@@ -65,20 +65,17 @@ describeRule('a read-only reader with replication', { schema: engine => [PURGE[e
       return runner.query(sql).finally(() => runner.release())
     }
 
-    // TypeORM connects before attach(), so its own pool would leave the hook's setting in the pooler's sessions.
-    const leaksItself = name === 'TypeORM' && kind === 'PgBouncer'
+    // As on the reader's own pool, the hook's setting would stay in the sessions that the pooler shares.
+    const leaksItself = kind === 'PgBouncer'
 
     test.each(leaksItself ? [] : ways)('with %s, its writes fail, while its reads and the writer work', async (_, config) => {
       const { db, writer, reader } = await attached(config, { failoverWaitMs: PATIENCE_MS })
       const writes = [() => reader.query('DELETE FROM notes'), () => reader.save(newId()), () => deleteInTransaction(reader)]
-      // Behind a pooler, only a statement's text is checked.
-      if (kind !== 'PgBouncer') {
-        writes.push(
-          () => reader.query('/* not of the type SELECT */ SELECT purge_notes()'),
-          () => queryReadPool(reader, 'SELECT purge_notes()'),
-          () => queryReadPool(reader, '/* tidemark: replica */ SELECT purge_notes()'),
-        )
-      }
+      writes.push(
+        () => reader.query('/* not of the type SELECT */ SELECT purge_notes()'),
+        () => queryReadPool(reader, 'SELECT purge_notes()'),
+        () => queryReadPool(reader, '/* tidemark: replica */ SELECT purge_notes()'),
+      )
 
       for (const write of writes) {
         const id = newId()
@@ -88,17 +85,6 @@ describeRule('a read-only reader with replication', { schema: engine => [PURGE[e
           expect(await reader.has(id)).toBe(true)
         })
       }
-    })
-
-    test('with any other hook, it writes, and the hook is tried once on the primary', async () => {
-      const ports: unknown[] = []
-      const { db, reader } = await attached({ onConnection: async ({ config, port }) => ports.push(config?.port ?? port) })
-      const countOnPrimary = () => ports.filter(port => port === loginAt('primary').port).length
-
-      await inSession(db, () => reader.save(newId()))
-      const afterFirst = countOnPrimary()
-      for (let n = 0; n < 3; n++) await inSession(db, () => reader.save(newId()))
-      expect([afterFirst > 0, countOnPrimary()]).toEqual([true, afterFirst])
     })
 
     describe.each(kind === 'PgBouncer' ? [] : [ONLY_ONCE[engine]])('if it shares the hook "%s" with the writer', sql => {
@@ -138,61 +124,19 @@ describeRule('a read-only reader with replication', { schema: engine => [PURGE[e
       })
     })
 
-    const ignoresError = (connection: Connection) => connection.query('SELECT 1 / 0').catch(() => {})
-    const discards = (connection: Connection) => connection.query('DISCARD ALL')
-    // DISCARD ALL would undo Sequelize's time zone.
     const inTurn =
       (...texts: string[]) =>
       async (connection: Connection) => {
         for (const text of texts) await sending(text)(connection)
       }
-    const failInTransaction = {
-      'ignores an error': ignoresError,
-      'turns read-only mode off, and ignores an error': inTurn('SET default_transaction_read_only TO off', 'SELECT 1 / 0'),
-      'shows read-only mode, and ignores an error': inTurn('SHOW transaction_read_only', 'SELECT 1 / 0'),
-      'has a transaction of its own': inTurn('BEGIN', 'SELECT 1', 'COMMIT'),
-      async 'ignores an error, and would wrap the next one'(connection: Connection) {
-        await ignoresError(connection)
-        await connection.query('SELECT 1').catch(cause => Promise.reject(new Error('no set-up', { cause })))
-      },
-      ...(name === 'TypeORM' && { 'sends DISCARD ALL': discards }),
-    }
-
-    test.each(engine === 'postgres' ? Object.entries(failInTransaction) : [])(
-      'it writes if its hook %s',
-      async (_, onConnection) => {
-        const { db, reader } = await attached({ onConnection })
+    test.each(engine === 'postgres' ? ['SELECT pg_is_in_recovery()'] : [])(
+      'it writes if a transaction of its hook sets read-only mode only where %s',
+      async condition => {
+        const setting = `SELECT set_config('default_transaction_read_only', 'on', false) WHERE (${condition})`
+        const { db, reader } = await attached({ onConnection: inTurn('BEGIN', setting, 'COMMIT') })
 
         const id = newId()
         expect(await inSession(db, () => reader.save(id).then(() => reader.has(id)))).toBe(true)
-      },
-    )
-
-    test.each(engine === 'postgres' && !leaksItself ? [SET_READ_ONLY.postgres] : [])(
-      '%s counts after an ignored error',
-      async sql => {
-        const onConnection = (connection: Connection) => ignoresError(connection).then(() => sending(sql)(connection))
-        const { db, reader } = await attached({ onConnection })
-
-        await expect(inSession(db, () => reader.query('DELETE FROM notes'))).rejects.toThrow(READ_ONLY)
-      },
-    )
-
-    const withOwnTransaction = [
-      ['BEGIN', SET_READ_ONLY.postgres, 'COMMIT'],
-      ['BEGIN', '/* done */ END', SET_READ_ONLY.postgres],
-      [`BEGIN; ${SET_READ_ONLY.postgres}; COMMIT`],
-      ['BEGIN; SET SESSION CHARACTERISTICS AS TRANSACTION READ ONLY; COMMIT; BEGIN', 'COMMIT'],
-    ]
-
-    test.each(engine === 'postgres' && !leaksItself ? withOwnTransaction.map(texts => ({ texts })) : [])(
-      'a hook with $texts makes the reader read-only, but not the writer',
-      async ({ texts }) => {
-        const { db, writer, reader } = await attached({ onConnection: inTurn(...texts) })
-        await expect(inSession(db, () => reader.query('DELETE FROM notes'))).rejects.toThrow(READ_ONLY)
-
-        // A pooler hands out its sessions in turn.
-        for (let i = 0; i < 10; i++) await inSession(db, () => writer.save(newId()))
       },
     )
 
@@ -206,15 +150,13 @@ describeRule('a read-only reader with replication', { schema: engine => [PURGE[e
       expect(await inSession(db, () => reader.save(id).then(() => reader.has(id)))).toBe(true)
     })
 
-    test('a hook that is added after attach() counts too', async () => {
+    // As on a plain pool, a listener that TypeORM's application adds later does not reach the open connections.
+    test.each(leaksItself || name === 'TypeORM' ? [] : ['a hook'])('%s that is added after attach() counts too', async () => {
       const { db, reader } = await attached({})
       await inSession(db, () => reader.save(newId()))
 
-      const { onConnection } = byHook
-      const driver = Reflect.get(reader.orm, 'driver')
-      if (name === 'Sequelize') (reader.orm as Sequelize).afterConnect(connection => onConnection(connection as Connection))
-      else if (engine === 'postgres') driver.master.on('connect', onConnection)
-      else driver.poolCluster.of('MASTER').on('connection', onConnection)
+      const orm = reader.orm as Sequelize
+      orm.afterConnect(connection => byHook.onConnection(connection as Connection))
 
       await expect(inSession(db, () => reader.query('DELETE FROM notes'))).rejects.toThrow(READ_ONLY)
     })

@@ -72,11 +72,11 @@ describeRule('readers', { replicas: 2, except, schema }, servers => {
     return { nodes, onConnection: async ({ config, port }: Connection) => nodes.add(servers.nodeAt(config?.port ?? port)) }
   }
 
-  /** Resolves to the lines that `attach()` logs about the reader. */
-  async function warningsOf(writer: Instance, reader: Instance): Promise<string[]> {
+  /** Resolves to the lines that `attach()` logs about the readers. */
+  async function warningsOf(writer: Instance, ...readers: Instance[]): Promise<string[]> {
     const lines: string[] = []
-    await writer.attach(options([reader], { logger: { warn: (line: string) => lines.push(line) } }))
-    return lines.filter(line => line.includes('readers[0]'))
+    await writer.attach(options(readers, { logger: { warn: (line: string) => lines.push(line) } }))
+    return lines.filter(line => line.includes('readers['))
   }
 
   /** Only a reader that Tidemark has taken over gets its refusal of a write. */
@@ -177,9 +177,8 @@ describeRule('readers', { replicas: 2, except, schema }, servers => {
       for (const reader of readers) await expect.poll(() => nodeOf(reader)).toMatch(/^replica/)
       expect(await inSession(db, () => writer.save(newId()).then(() => nodeOf(readers[1])))).toBe('primary')
 
-      expect(hooks.map(({ nodes }) => [...nodes])).toEqual([['primary'], [REPLICA], [SECOND]])
-      // The primary has a spare connection for reads that move.
-      expect(db.partsForAdapter().core.nodes.map(({ node }) => node.connectionsFor?.())).toEqual([5, 2, 3])
+      expect(hooks.map(({ nodes }) => [...nodes].sort())).toEqual([['primary'], ['primary', REPLICA], [SECOND]])
+      expect(db.partsForAdapter().core.nodes.map(({ node }) => node.connectionsFor?.())).toEqual([4, 2, 3])
     })
 
     test("a reader does not inherit the writer's pool size or its driver's options", async () => {
@@ -190,7 +189,7 @@ describeRule('readers', { replicas: 2, except, schema }, servers => {
       const [option] = Object.keys(ofDriver)
       const configOf = ({ spec }: { spec: object }) => Reflect.get(spec, 'clientConfig') ?? Reflect.get(spec, 'options')
       expect(nodes.map(node => configOf(node)[option])).toEqual([54_321, undefined])
-      expect(nodes.map(({ node }) => node.connectionsFor?.())).toEqual([3, name === 'Sequelize' ? 5 : 10])
+      expect(nodes.map(({ node }) => node.connectionsFor?.())).toEqual([2, name === 'Sequelize' ? 5 : 10])
     })
 
     test("an instance reconnects without ending the other's transaction", async () => {
@@ -256,7 +255,7 @@ describeRule('readers', { replicas: 2, except, schema }, servers => {
       expect(await nodeOf(reader).finally(() => Promise.all(transactions.map(({ commit }) => commit())))).toBe('primary')
     })
 
-    test('a reader is refused by name if its reads would change when they move, and all keep their pools', async () => {
+    test('a reader is refused by name if its reads would change on another replica, and all keep their pools', async () => {
       const [writer, reader] = [await create('primary'), await create(REPLICA)]
       const zone = engine === 'postgres' ? { options: '-c TimeZone=Asia/Tokyo' } : { timezone: '+09:00' }
       const configured = { ofOrm: { timezone: '+09:00' } }
@@ -283,15 +282,16 @@ describeRule('readers', { replicas: 2, except, schema }, servers => {
       await expect(reader.save(newId())).rejects.toThrow('db.replica.pool refuses this statement')
     })
 
-    test('each setting that a moved read would lose is logged', async () => {
+    test('each setting that a read would lose on another replica is logged', async () => {
       const [setting, other] =
         engine === 'mysql' ? ['group_concat_max_len', 'max_sort_length'] : ['lock_timeout', 'statement_timeout']
       const onConnection = sending(`SET ${setting} = 54321${engine === 'mysql' ? ',' : '; SET'} ${other} = 54321`)
-      const lineAbout = (each: string) => expect.stringMatching(`another ${each} than the writer: "54321".*the same ${each}$`)
+      const lineAbout = (each: string) => expect.stringMatching(`another ${each} than readers.0.: "54321".*the same ${each}$`)
 
-      const lines = await warningsOf(await create('primary'), await create(REPLICA, { onConnection }))
-      expect(lines).toEqual([setting, other].map(lineAbout))
-      expect(await warningsOf(await create('primary', { onConnection }), await create(REPLICA, { onConnection }))).toEqual([])
+      const besides = async (first: object) =>
+        warningsOf(await create('primary'), await create(REPLICA, first), await create(SECOND, { onConnection }))
+      expect(await besides({})).toEqual([setting, other].map(lineAbout))
+      expect(await besides({ onConnection })).toEqual([])
     })
 
     test('different functions for converting values are logged', async () => {
@@ -303,9 +303,11 @@ describeRule('readers', { replicas: 2, except, schema }, servers => {
       // Sequelize does not pass `types` on to the driver.
       const logged = name === 'Sequelize' && engine === 'postgres' ? [] : Object.keys(ofDriver)
 
-      const lines = await warningsOf(await create('primary', { ofDriver }), await create(REPLICA, { ofDriver: newParsers() }))
+      const besides = async (first: object) =>
+        warningsOf(await create('primary'), await create(REPLICA, first), await create(SECOND, { ofDriver }))
+      const lines = await besides({ ofDriver: newParsers() })
       expect(lines).toEqual(logged.map(option => expect.stringContaining(`different functions in the option ${option}`)))
-      expect(await warningsOf(await create('primary', { ofDriver }), await create(REPLICA, { ofDriver }))).toEqual([])
+      expect(await besides({ ofDriver })).toEqual([])
     })
 
     test('bad input is refused, and all keep their pools', async () => {
@@ -336,13 +338,13 @@ describeRule('readers', { replicas: 2, except, schema }, servers => {
   describe.each(['Sequelize', 'TypeORM'] as const)('with replication in %s', name => {
     const create = opener(ORMS[name])
 
-    test('a reader keeps its two pools, and its hooks set up its own replicas, after one try on the primary', async () => {
+    test('a reader keeps its two pools, and its hooks set up its own connections', async () => {
       const hooks = [recorder(), recorder()]
       const writer = await create('primary')
       const reader = await create('primary', { replicas: [loginAt(REPLICA)], ...hooks[0] })
       const plain = await create(SECOND, hooks[1])
       for (const { nodes } of hooks) nodes.clear()
-      const db = await writer.attach(options([plain, reader]))
+      const db = await writer.attach(options([reader, plain]))
 
       for (const saving of [writer, reader]) {
         const id = newId()
@@ -377,13 +379,13 @@ describeRule('readers', { replicas: 2, except, schema }, servers => {
   describe('with one ORM', () => {
     const [knex, sequelize] = [opener(ORMS.Knex), opener(ORMS.Sequelize)]
 
-    test('another user, engine or search path, or replication, is refused without a connection', async () => {
+    test('another engine, readers with different users or search paths, or replication, is refused without a connection', async () => {
       const writer = await knex('primary')
       const refusalOf = async (config: Partial<InstanceConfig>) =>
-        writer.attach(options([await knex(REPLICA, config)])).catch(error => error.message)
+        writer.attach(options([await knex(SECOND), await knex(REPLICA, config)])).catch(error => error.message)
 
       expect(await refusalOf({ login: { ...loginAt(REPLICA), user: 'reader' } })).toContain(
-        'another user than the writer: "reader"',
+        'another user than readers[0]: "reader"',
       )
       expect(await refusalOf({ engine: engine === 'mysql' ? 'postgres' : 'mysql' })).toContain(`the writer is for ${engine}`)
       if (engine === 'postgres') {

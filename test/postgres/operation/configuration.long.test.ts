@@ -136,34 +136,22 @@ describe('a replica on which a statement means something else serves nothing', (
     expect(db.status()[1]!.problem).toMatch(/search_path/)
   })
 
-  test('the same path by other means, or another user, is no difference', async () => {
-    const other = await open({ primary: urlOf('primary'), replicas: urlOf('replica-1', { user: 'reader', path: 'PUBLIC' }) })
+  test('the same path by other means is no difference', async () => {
+    const other = await open({ primary: urlOf('primary'), replicas: urlOf('replica-1', { path: 'PUBLIC' }) })
     await replicaServes(other.db)
     const { db } = await open({ primary: inNorth(urlOf('primary')), replicas: urlOf('replica-1', { path: 'north' }) })
     await replicaServes(db)
   })
 })
 
-describe('a replica that may give other answers serves, with one line', () => {
+describe('a replica that gives the same answers serves', () => {
   const withOptions = (node: string, options: string) => `${urlOf(node)}?options=${encodeURIComponent(options)}`
-
-  test('with another user', async () => {
-    const difference = /the user "reader", and the primary's "app"/
-    const replicas = withOptions('replica-1', '-c timezone=UTC').replace('app:', 'reader:')
-    const { db, lines } = await open({ primary: withOptions('primary', '-c timezone=UTC'), replicas })
-    expect(lines).toEqual([expect.stringMatching(difference)])
-    expect(lines[0]).toContain('db.replica.pool refuses all statements')
-    await expect(db.replica.pool.query('SELECT 1')).rejects.toThrow('needs one user')
-    await replicaServes(db)
-    await writeAndRead(db)
-    expect(lines.filter(line => difference.test(line))).toHaveLength(1)
-  })
 
   test('settings that change no answer get no line', async () => {
     const replicas = withOptions('replica-1', '-c timezone=Etc/UTC -c work_mem=77MB -c statement_timeout=1h')
     const { db, lines } = await open({ primary: withOptions('primary', '-c timezone=UTC'), replicas })
     await replicaServes(db)
-    expect(lines.join()).not.toContain('different results')
+    expect(lines.join()).not.toContain('may fail a read')
   })
 })
 

@@ -14,7 +14,7 @@ import { readYourWrites } from '../../../src/http/express.js'
 import { startProxy } from '../../../src/proxy/in-process.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { compiledTree } from '../../support/compiled-tree.js'
-import { portOf, warm } from '../../support/database.js'
+import { warm } from '../../support/database.js'
 import { CREATE_APP, onClient, PATIENT } from '../../support/objects-page.js'
 import { PATIENCE_MS } from '../../support/patience.js'
 import { pgBouncerMissing, startPgBouncer } from '../../support/pgbouncer.js'
@@ -96,32 +96,24 @@ test('the probe for pgpool-II does not fill pg_stat_statements, and respects a r
 describe.skipIf(pgpoolMissing)('pgpool-II as the primary', () => {
   const WARNING = /is a pgpool-II that balances reads.*load_balance_mode = off/
 
-  test('is reported by the library, the proxy and status, although few connections reach the standby', async () => {
+  test('is refused by the library and the proxy, and reported by status, although few connections reach the standby', async () => {
     await using pgpool = await startPgpool(cluster.urls, { backend_weight0: 1_000 })
     const servers = { primary: pgpool.url, replicas: cluster.url('replica-1') }
-    const log: string[] = []
-    const logger = { warn: (line: string) => WARNING.test(line) && log.push(line.split(':')[0]!) }
+    const logger = { warn() {} }
 
-    await using db = await tidemark({ ...PATIENT, ...servers, logger, name: 'library' })
-    await using _proxy = await startProxy({ ...servers, logger, name: 'proxy' })
+    await expect(tidemark({ ...PATIENT, ...servers, logger })).rejects.toThrow(WARNING)
+    await expect(startProxy({ ...servers, logger })).rejects.toThrow(WARNING)
+    await using db = await tidemark({ ...PATIENT, ...servers, primary: cluster.url('primary'), logger })
     expect(await statusFindings(Object.values(servers), [db])).toMatch(WARNING)
-    await expect.poll(() => log.toSorted()).toEqual(['library', 'proxy'])
   })
 
-  test('fails no statement, even if every connection balances to the standby', async () => {
+  test('takes no statement if it is found after the start', async () => {
     await using pgpool = await startPgpool(cluster.urls, { backend_weight0: 0 })
-    await using db = await tidemark({ ...PATIENT, primary: pgpool.url, waitForCatalog: true, logger: { warn() {} } })
-    const session = db.session()
-    const save = "INSERT INTO photos VALUES ('pgpool')"
-    const where = 'SELECT inet_server_port() AS port, count(*) FROM photos'
+    await using db = await tidemark({ ...PATIENT, nodes: cluster.url('replica-1'), logger: { warn() {} } })
+    await db.addNode(pgpool.url)
 
-    await session.query(save)
-    await session.transaction(client => client.query(save))
-    for (const reader of [session, db.session(), db.eventual]) await reader.query('SELECT * FROM photos')
-
-    expect(await cluster.query('primary', "SELECT FROM photos WHERE author = 'pgpool'")).toHaveLength(2)
-    const { rows } = await onClient(pgpool.url, client => client.query(where))
-    expect(rows[0].port, 'pgpool does balance').toBe(portOf(cluster.url('replica-1')))
+    expect(db.status()[1]).toMatchObject({ usable: false, problem: expect.stringMatching(WARNING) })
+    await expect(db.session().query("INSERT INTO photos VALUES ('pgpool')")).rejects.toThrow(/pgpool/)
   })
 
   test.for([

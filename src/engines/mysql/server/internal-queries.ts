@@ -21,7 +21,8 @@ const GTIDS = `@@read_only AS read_only, @@log_bin AS log_bin, @@innodb_read_onl
   /*M! , CONCAT(@@global.gtid_domain_id, '-', @@global.server_id) AS own, @@log_slave_updates AS relays,
     @@gtid_slave_pos AS replicated, @@gtid_binlog_state AS logged */`
 
-const CONNECTION = 'DATABASE() AS db, @@autocommit AS autocommit, @@version AS version'
+const CONNECTION =
+  'DATABASE() AS db, CURRENT_USER() AS account, CURRENT_ROLE() AS role, @@autocommit AS autocommit, @@version AS version'
 
 /** `LIMIT` overrides an application's `sql_select_limit`. */
 export const POSITION = `SELECT ${INCARNATION}, ${GTIDS} LIMIT 1`

@@ -5,7 +5,6 @@ import type { ConnectionFailure } from '../../sql/admin/connection-problem.js'
 import type { PostgresNodeSpec } from '../config.js'
 import { isBalancingPgpool } from '../connections/identify/pgpool.js'
 import type { Driver } from '../driver/driver.js'
-import { type CollationRow, type CollationVersions, collationsQuery, versionsIn } from '../server/collations.js'
 import { entriesIn, SHOWN_ENTRIES } from '../server/entries.js'
 import { FUNCTION_SCHEMA, type FunctionSchema, OWNER, serverFunction } from '../server/grants.js'
 import { failureKindOf } from './failure-kind.js'
@@ -35,8 +34,6 @@ export interface ServerFacts {
   readonly incarnation?: string
   /** The entries of commit wait that busy processes show on this server. */
   readonly entries?: readonly ShownEntry[]
-  /** Empty if the server does not report them. */
-  readonly collations?: CollationVersions
   /** Whether the address passes for the primary, but sends reads to standbys. */
   readonly isBalancingPgpool?: boolean
 }
@@ -156,7 +153,6 @@ async function queryFacts(client: pg.Client): Promise<ServerFacts> {
     settings: row.settings,
     incarnation: `${row.system}/${row.started}`,
     entries: entriesIn(row.shown),
-    collations: versionsIn((await client.query<CollationRow>(collationsQuery(versionNumber)).catch(() => ({ rows: [] }))).rows),
     region: await queryRegion(client, versionNumber, row.recovering),
     isBalancingPgpool: !row.recovering && (await isBalancingPgpool(client).catch(() => false)),
   }

@@ -4,7 +4,6 @@ import { authorityUrls } from '../connections/authority.js'
 import { tidemark } from '../database.js'
 import { loadDriver } from '../driver/driver.js'
 import { nodeSpecs } from '../node-specs.js'
-import { withCollationProblem } from './collation-problems.js'
 import { groupByRegion } from './group-by-region.js'
 import { inspect } from './inspect.js'
 import { findLateRegions } from './late-regions.js'
@@ -25,11 +24,9 @@ export function postgresAdmin(urls: readonly string[], config: AdminConfig): Adm
     const others = groups.filter(({ region }) => region !== undefined).length - 1
     return groups.map(({ region, servers }) => ({
       region,
-      servers: servers.map(({ spec, inspection }) => {
-        const server = examined(spec.id, inspection, region === undefined ? undefined : { others, late })
-        const group = servers.map(each => each.inspection)
-        return withCollationProblem(server, inspection, group)
-      }),
+      servers: servers.map(({ spec, inspection }) =>
+        examined(spec.id, inspection, region === undefined ? undefined : { others, late }),
+      ),
       open: () => tidemark({ ...config, nodes: servers.map(({ spec }) => ({ name: spec.id, config: spec.clientConfig })) }),
     }))
   }

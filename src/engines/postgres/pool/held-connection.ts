@@ -1,10 +1,12 @@
 /** Sends the statements of a checked-out client on the connection that it keeps. */
+
 import type pg from 'pg'
 import { copyWith } from '../../../core/support/copy-with.js'
 import type { Transaction } from '../../../core/transaction/transaction.js'
 import type { StepAnswer, StepOutcome, StepPlan, TransactionLink } from '../../../core/transaction/transaction-steps.js'
 import { type ClientStatement, type Effect, SqlHeldConnection, type StatementResult } from '../../sql/pool/held-connection.js'
 import type { Lease } from '../connections/application/lease.js'
+import { beginWithSettings } from '../connections/application/transaction-settings.js'
 import type { PooledRow } from '../connections/identify/pooler.js'
 import { settleOnFailure } from '../driver/cursor-failure.js'
 import { hasAllAnswers, isDestroyed, isPipelined, type QueryInput, send, sendAndWait } from '../driver/driver.js'
@@ -161,6 +163,8 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
       settleOnFailure(submittable, commitsAtEnd)
       // The application hears of an error at once, before the stream has ended.
       const holdError = () => (commitsAtEnd ? this.#statements.executor.commitWait?.hold() : undefined)
+      const begin = beginWithSettings(this.lease.connection)
+      if (begin !== undefined) await sendAndWait(this.lease.connection, begin).catch(() => this.cut())
       const sent = await sendSubmittable(this.lease.connection, submittable, onEnd, holdError).catch(problem => {
         this.transaction.kept.isSpoiled = true
         throw problem
@@ -171,6 +175,7 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
       // connection.
       if (isDriverTimeout(error)) await this.target.terminate(this.lease)
       if (error !== undefined && breaksConnection(error)) this.cut()
+      else if (begin !== undefined) await sendAndWait(this.lease.connection, 'COMMIT').catch(() => this.cut())
       return this.#answerOf(undefined, error)
     })
 

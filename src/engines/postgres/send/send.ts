@@ -1,8 +1,10 @@
 /** Sends one statement by its plan (`plan.ts`), and reads the server's position from the answers. */
+
 import type pg from 'pg'
 import { Position } from '../../../core/position/position.js'
 import type { Observation } from '../../../core/position/timeline.js'
 import type { Lease } from '../connections/application/lease.js'
+import { settingsToApply } from '../connections/application/transaction-settings.js'
 import type { PooledRow } from '../connections/identify/pooler.js'
 import { hasAllAnswers, type QueryCallback, send } from '../driver/driver.js'
 import { breaksConnection } from '../driver/driver-errors.js'
@@ -29,7 +31,8 @@ export interface Sendable extends Given, Pick<Facts, 'fetches'>, Partial<Pick<Fa
 type Done = (reply: Reply) => void
 
 /** Calls back once. If the statement goes alone, that is directly in the driver's callback. */
-export function sendStatement(lease: Lease, sendable: Sendable, done: Done): void {
+export function sendStatement(lease: Lease, given: Sendable, done: Done): void {
+  const sendable = withConnectionSettings(lease, given)
   if (needsNoPlan(sendable)) {
     sendAlone(lease, sendable, done)
     return
@@ -50,6 +53,17 @@ export function sendStatement(lease: Lease, sendable: Sendable, done: Done): voi
     else if (lease.pooler === undefined) done(reply)
     else creditPooled(lease, reply, done)
   })
+}
+
+/** Adds the settings that the connection cannot keep. A client's own come later, and so override them. */
+function withConnectionSettings({ connection }: Lease, sendable: Sendable): Sendable {
+  const { statement, settings = [] } = sendable
+  const own = settingsToApply(connection, statement)
+  if (own === undefined) return sendable
+
+  // The plan would put the settings behind a text that begins with BEGIN, or commit a transaction that another text opens.
+  const kind = statement.transactionAfter === 'open' ? 'begin' : statement.kind === 'begin' ? 'unknown' : statement.kind
+  return { ...sendable, statement: { ...statement, kind }, settings: [...own, ...settings] }
 }
 
 function sendAlone({ connection }: Lease, sendable: Sendable, done: Done): void {

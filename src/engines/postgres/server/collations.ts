@@ -2,8 +2,9 @@
  * Compares the versions of the libraries by which two servers sort text. A replica's indexes are copies of the primary's. If its
  * library sorts differently, as after an upgrade of glibc or ICU, an index lookup there misses rows that exist.
  *
- * Most upgrades change no order, so a replica with another version still serves reads, and the operator is warned.
+ * Most upgrades change no order, but the server cannot tell which do. So a replica with another version serves no reads.
  */
+import type { NodeView } from '../../../core/node/node-view.js'
 
 /** The version of each collation, by its name. Empty if it has none, like `C` and every locale of musl (Alpine). */
 export type CollationVersions = Readonly<Record<string, string>>
@@ -47,4 +48,25 @@ export function collationDifference(replica: CollationVersions, primary: Collati
   const collation = name === 'default' ? "the database's default collation" : `the collation "${name}"`
   const version = replica[name] ? `version ${replica[name]}` : 'no version'
   return `${version} of ${collation}, and the primary has ${primary[name] || 'none'}`
+}
+
+export class CollationView implements NodeView {
+  /** For a server that has not answered in time. */
+  static readonly UNKNOWN: CollationView = new CollationView({})
+  readonly database = ''
+  readonly #versions: CollationVersions
+
+  constructor(versions: CollationVersions) {
+    this.#versions = versions
+  }
+
+  differenceFrom(primary: CollationView): string | undefined {
+    if (this === CollationView.UNKNOWN) return 'it has not reported the versions of its collations yet'
+
+    const difference = collationDifference(this.#versions, primary.#versions)
+    return (
+      difference &&
+      `it has ${difference}, so its index lookups may miss rows. Run both on the same operating system and ICU versions`
+    )
+  }
 }

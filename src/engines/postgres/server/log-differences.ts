@@ -1,4 +1,4 @@
-/** Tells the operator of replicas whose user or settings may give a read another answer than the primary's. */
+/** Tells the operator of replicas that serve nothing because they differ, and of settings that may fail a read on only one server. */
 import type { Cluster } from '../../../core/cluster/cluster.js'
 import type { Node } from '../../../core/node/node.js'
 import type { NodeView } from '../../../core/node/node-view.js'
@@ -23,11 +23,8 @@ export function logDifferences(cluster: Cluster, warn: (message: string) => void
     const differences = own.otherDifferencesFrom(other).filter(each => !logged.get(node)?.has(each))
     if (differences.length === 0) return
     logged.set(node, new Set([...(logged.get(node) ?? []), ...differences]))
-    const exception = own.hasUserOf(other)
-      ? ''
-      : ' of db.pool, but db.replica.pool refuses all statements if the configured users differ'
     warn(
-      `${node.id} may return different results than the primary: its connections have ${differences.join('; ')}. It still serves reads${exception}. Give both the same settings, privileges and row-level policies`,
+      `${node.id} may fail a read that the primary runs, or the reverse: its connections have ${differences.join('; ')}. Give both the same settings`,
     )
   }
 
@@ -37,13 +34,14 @@ export function logDifferences(cluster: Cluster, warn: (message: string) => void
 }
 
 /** Warns at once when a replica that has served begins to differ. An outage is otherwise told after half a minute. */
-function logRefusals(cluster: Cluster, warn: (message: string) => void): void {
+export function logRefusals(cluster: Cluster, warn: (message: string) => void): void {
   const serving = new WeakSet(cluster.nodes.filter(node => node.usable))
   cluster.onChange(node => {
     if (node.usable) serving.add(node)
-    else if (serving.delete(node) && node.role === 'replica') {
-      const difference = cluster.differenceOf(node)
-      if (difference !== undefined) warn(`${node.id} serves no reads while ${difference.reason}`)
-    }
+    const difference = !node.usable && node.role === 'replica' && serving.has(node) ? cluster.differenceOf(node) : undefined
+    if (difference === undefined) return
+
+    serving.delete(node)
+    warn(`${node.id} serves no reads while ${difference.reason}`)
   })
 }

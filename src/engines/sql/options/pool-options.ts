@@ -1,11 +1,12 @@
 /**
  * Carries in a statement's options which of the two pools has sent it, to the code that routes it.
  *
- * Both pools use the connections of `db.pool`. The primary pool's mark only skips the routing, so its reads keep their
+ * The primary pool's mark only skips the routing, so its reads keep their
  * classification and give no token. The replica pool's statements opt in to replicas, or are `eventual` outside a session.
  */
+
 import type { Scope } from '../../../core/execution/execution-context.js'
-import type { Share } from '../../../core/fairness/pool-shares.js'
+import { READ_POOL, type Share } from '../../../core/fairness/pool-shares.js'
 import { copyWith } from '../../../core/support/copy-with.js'
 import { runsAnywhere, type SqlClassified } from '../statement/classified.js'
 import { optionsFor } from './options-call.js'
@@ -13,13 +14,13 @@ import { NO_OPTIONS, type PoolSide, type StatementOptions } from './query-option
 
 /** What a pool adds. Most statements have no options of their own, and get these very objects. */
 const PRIMARY_POOL: StatementOptions = Object.freeze({ side: 'primary' })
-const REPLICA_POOL: StatementOptions = Object.freeze({ side: 'replica' })
-const REPLICA_POOL_OPTED_IN: StatementOptions = Object.freeze({ side: 'replica', guarantee: 'read-your-writes' as const })
+const REPLICA_POOL: StatementOptions = Object.freeze({ side: 'replica', share: READ_POOL })
+const REPLICA_POOL_OPTED_IN: StatementOptions = Object.freeze({ ...REPLICA_POOL, guarantee: 'read-your-writes' as const })
 
 /** The options of a statement that `pool.query()` sends. */
 export function optionsOfPool({ side, share }: Pick<StatementOptions, 'side' | 'share'>, scope: Scope): StatementOptions {
   const options = withSide(side, scope, optionsFor(scope))
-  const isImplied = share === undefined || (side !== undefined && typeof share === 'string')
+  const isImplied = share === undefined || share === READ_POOL || (side !== undefined && typeof share === 'string')
   return isImplied ? options : copyWith(options, { share })
 }
 
@@ -28,14 +29,10 @@ export function optionsOfPool({ side, share }: Pick<StatementOptions, 'side' | '
  * because a pool without a share may stand for both.
  */
 export function shareOfStatement(classified: SqlClassified, { side, share }: StatementOptions): Share | undefined {
-  if (typeof share === 'object') {
-    const isPlainRead = side === 'replica' && runsAnywhere(classified) && classified.onlyReads
-    return isPlainRead ? undefined : share
-  }
-
+  if (typeof share === 'object') return share
   if (side === 'primary' || share === 'write') return 'write'
   if (runsAnywhere(classified)) return undefined
-  return side === 'replica' || share === 'read' ? 'read' : 'write'
+  return share === 'read' ? 'read' : 'write'
 }
 
 /**

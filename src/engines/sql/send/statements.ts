@@ -348,6 +348,7 @@ export abstract class SqlStatements<T extends SqlTypes> {
       ladder: options.ladder,
       on: options.on ?? classified.statement.hint,
       side: options.side,
+      share: typeof options.share === 'object' ? options.share : undefined,
       bookmark: options.bookmark,
       isStream: isStream(statement.input),
       signal: options.signal ?? options.waitSignal,

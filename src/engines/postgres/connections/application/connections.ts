@@ -373,15 +373,6 @@ export class Connections {
     })
   }
 
-  canSetUpAgain(lease: PooledLease): Promise<boolean> {
-    return this.#resets.canSetUpAgain(lease)
-  }
-
-  /** See {@link Resets.setUpAgain}. */
-  setUpAgain(lease: PooledLease): Promise<void> {
-    return this.#resets.setUpAgain(lease)
-  }
-
   /** The time limit of {@link close} starts now. */
   announceClose(): void {
     this.#announcedAt = this.#clock.now()

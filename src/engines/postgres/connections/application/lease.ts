@@ -88,8 +88,6 @@ export interface Tag {
 /** The connections of one server, to which a lease belongs. */
 interface Home {
   check(connection: Connection): Promise<Tag>
-  canSetUpAgain(lease: PooledLease): Promise<boolean>
-  setUpAgain(lease: PooledLease): Promise<void>
   release(lease: PooledLease, discard: boolean): void
 }
 
@@ -136,13 +134,6 @@ export class PooledLease implements Lease {
   }
   renew(): Promise<unknown> {
     return this.#home.check(this.connection)
-  }
-  canSetUpAgain(): Promise<boolean> {
-    return this.#home.canSetUpAgain(this)
-  }
-  /** Makes the connection what a new one would be. If it rejects, the connection is cut. */
-  setUpAgain(): Promise<void> {
-    return this.#home.setUpAgain(this)
   }
   uses(state: StateUse): void {
     const { tag } = this

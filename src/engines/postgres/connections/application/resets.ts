@@ -73,23 +73,6 @@ export class Resets {
     this.#running.add(reset)
   }
 
-  /** Whether {@link setUpAgain} can work. A session that a pooler shares with other clients is never reset. */
-  async canSetUpAgain({ connection, pooler, tag }: PooledLease): Promise<boolean> {
-    if (!this.#setUps.canRepeat) return false
-    if (pooler === undefined) return true
-
-    await pooler.learnMode(() => this.#probeMode(connection))
-    return pooler.mode === 'session' && tag.resetPlan !== undefined
-  }
-
-  /** Resets a connection that stays with its user, and repeats the application's setup. If that fails, it is cut. */
-  async setUpAgain(lease: PooledLease): Promise<void> {
-    if (await this.#renew(lease, false).catch(() => false)) return
-
-    destroy(lease.connection)
-    throw new Error('the connection could not be set up again')
-  }
-
   /** Calls `goOn` once: when a reset has ended, when that takes too long, or at {@link endWait}. */
   wait(goOn: () => void): void {
     this.endWait()

@@ -13,7 +13,14 @@ import { awaitListeners } from '../../../sql/connections/statement-watch.js'
 import { type Connection, send } from '../../driver/driver.js'
 import { rememberListeners } from './lent-client.js'
 
+/** A pool option: a last step of a new connection's setup, after the statements of its listeners. */
+export const FINISH_SET_UP = Symbol('finish the setup')
+/** A pool option: says whether the setup must be left out after a reset. */
+export const FIRST_SET_UP_ONLY = Symbol('first setup only')
+
 interface Hooks {
+  readonly [FINISH_SET_UP]?: (client: Connection) => Promise<void> | undefined
+  readonly [FIRST_SET_UP_ONLY]?: () => boolean
   readonly onConnect?: ((client: pg.PoolClient) => unknown) & { [IS_EMPTY]?(): boolean }
   readonly verify?: (client: pg.PoolClient, callback: (error?: Error) => void) => void
   readonly Client?: unknown
@@ -44,9 +51,11 @@ export class SetUps {
     pool.prependListener('connect', ownListener(onConnect))
   }
 
-  /** Whether the application has neither a hook nor a `connect` listener. */
+  /** Whether the application has neither a hook nor a `connect` listener to repeat. */
   get isEmpty(): boolean {
-    const { onConnect, verify } = this.#pool.options as Hooks
+    const { onConnect, verify, [FIRST_SET_UP_ONLY]: isFirstOnly } = this.#pool.options as Hooks
+    if (isFirstOnly?.()) return true
+
     const hasHook = onConnect !== undefined && !onConnect[IS_EMPTY]?.()
     return !hasHook && verify === undefined && !isHeard(this.#pool)
   }
@@ -77,7 +86,9 @@ export class SetUps {
   takeFirstSetUp(client: pg.ClientBase): Promise<void> | undefined {
     const setUp = this.#firstSetUps.get(client)
     this.#firstSetUps.delete(client)
-    return setUp
+
+    const finish = (this.#pool.options as Hooks)[FINISH_SET_UP]
+    return finish === undefined ? setUp : Promise.resolve(setUp).then(() => finish(client as Connection))
   }
 
   /**

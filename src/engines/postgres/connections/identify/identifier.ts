@@ -8,19 +8,24 @@
  * Once a primary has refused, all connections to it are asked in the plain way until the process ends. Otherwise one
  * server would go by two names, and each new connection would leave an error in its log.
  */
+
 import type pg from 'pg'
 import type { Cluster } from '../../../../core/cluster/cluster.js'
 import type { Node } from '../../../../core/node/node.js'
-import type { NodeViews } from '../../../../core/node/node-view.js'
+import type { ConnectionKind } from '../../../../core/node/node-view.js'
+import { ConfigurationError } from '../../../../core/support/errors.js'
+import { withoutServerSuffix } from '../../../sql/connections/separate-pools.js'
 import { codeOf } from '../../driver/driver-errors.js'
 import { ServerReplacedError } from '../../server/answerer.js'
 import { ConnectionView } from '../../server/connection-view.js'
 import { type IdentifiedServer, identifyServer, type RunQuery } from '../../server/internal-queries.js'
 import { OWN_TYPES } from '../../server/own-types.js'
 import { identifyPlainly } from '../../server/plain-queries.js'
-import { type CheckRow, isSameStart, startOf } from '../../server/position-query.js'
+import { type CheckRow, identityOf, isSameStart, startOf } from '../../server/position-query.js'
 import { RememberedCheck } from '../../server/remembered-check.js'
+import type { RunRowQuery } from '../../server/settings-sample.js'
 import type { SearchPath } from '../../statement/index.js'
+import type { ServerChecks } from './server-checks.js'
 import type { SettingsWatch } from './settings-watch.js'
 
 /** Identifies the server behind a pool's connection. `isNew`: nobody has used the connection yet. */
@@ -28,6 +33,28 @@ export type Identify = (processID: number | undefined, runQuery: RunQuery, isNew
 
 /** Runs `work` on a new connection, as the user of the option `monitor`. */
 export type AsMonitor = <T>(work: (client: pg.Client) => Promise<T>) => Promise<T>
+
+export interface IdentifierContext {
+  readonly node: Node
+  readonly cluster: Cluster
+  readonly settings: SettingsWatch
+  readonly checks: ServerChecks
+  /** Without the option `monitor`, the monitor has the server's configured user. */
+  readonly asMonitor: AsMonitor
+  readonly hasMonitorUser: boolean
+  /** The application's user, as it is configured. */
+  readonly user: string | undefined
+}
+
+interface SeparateLogin {
+  /** Whether the server's ordinary connections have the same user. */
+  readonly sharesUser: boolean
+  /** Whether a new connection shows how the read pool's statements run. */
+  showsReader(): boolean
+}
+
+const REACHES_REPLICA =
+  "the read pool's login leads to a replica even at the primary's address. Choose the server by the address, and not by the user or by an option"
 
 export const REFUSALS = new Set([
   '0A000', // feature_not_supported
@@ -45,15 +72,17 @@ export class Identifier {
   readonly #cluster: Cluster
   readonly #asMonitor: AsMonitor | undefined
   readonly #settings: SettingsWatch
+  readonly #context: IdentifierContext
   readonly #checks = { monitor: new RememberedCheck(), application: new RememberedCheck() }
   #refusal: string | undefined
   #hasWarned = false
 
-  constructor(node: Node, cluster: Cluster, asMonitor: AsMonitor | undefined, settings: SettingsWatch) {
-    this.#settings = settings
-    this.#node = node
-    this.#cluster = cluster
-    this.#asMonitor = asMonitor
+  constructor(context: IdentifierContext) {
+    this.#context = context
+    this.#settings = context.settings
+    this.#node = context.node
+    this.#cluster = context.cluster
+    this.#asMonitor = context.hasMonitorUser ? context.asMonitor : undefined
   }
 
   /** For the monitor's connection. */
@@ -76,7 +105,23 @@ export class Identifier {
       this.noteView('application', server.row)
       this.applicationPath = server.row.search_path
     }
-    return this.#completed(await asLoginRole(server, processID, runQuery))
+    return this.#checked(await this.#completed(await asLoginRole(server, processID, runQuery)), runQuery)
+  }
+
+  /** For a pool's own connections to the primary. Their user may lack all of Tidemark's privileges. */
+  forSeparatePool({ sharesUser, showsReader }: SeparateLogin): Identify {
+    const check = new RememberedCheck()
+    const asMonitor = sharesUser ? this.#asMonitor : this.#context.asMonitor
+
+    return async (processID, runQuery, isNew) => {
+      const server = await this.#identify(processID, runQuery, check)
+      if (server.row.recovering && !sharesUser && this.#node.role === 'primary') throw new ConfigurationError(REACHES_REPLICA)
+      if (isNew && showsReader()) {
+        await this.#querySettings('reader', runQuery)
+        this.noteView('reader', server.row)
+      }
+      return this.#checked(await this.#completed(await asLoginRole(server, processID, runQuery), asMonitor), runQuery)
+    }
   }
 
   /** For Tidemark's other pools. They lack the application's set-up. */
@@ -88,12 +133,21 @@ export class Identifier {
     }
   }
 
-  noteView(kind: keyof NodeViews, row: CheckRow): void {
-    this.#cluster.noteView(this.#node, kind, new ConnectionView(row, this.#settings.samples[kind]))
+  noteView(kind: ConnectionKind, row: CheckRow): void {
+    const { hasMonitorUser, user: configured } = this.#context
+    const user = kind === 'monitor' && hasMonitorUser ? withoutServerSuffix(configured) : row.user_name
+    const isProxy = this.#settings.names === undefined
+    this.#cluster.noteView(this.#node, kind, new ConnectionView(row, this.#settings.samples[kind], isProxy ? undefined : user))
   }
 
-  async #querySettings(kind: keyof NodeViews, runQuery: RunQuery): Promise<void> {
-    await this.#settings.connected(kind, <Row>(text: string) => runQuery({ text, types: OWN_TYPES }) as Promise<Row | undefined>)
+  async #querySettings(kind: ConnectionKind, runQuery: RunQuery): Promise<void> {
+    await this.#settings.connected(kind, forRows(runQuery))
+  }
+
+  async #checked(server: IdentifiedServer, runQuery: RunQuery): Promise<IdentifiedServer> {
+    const { incarnation, version } = identityOf(server.row)
+    await this.#context.checks.connected(incarnation, version, forRows(runQuery))
+    return server
   }
 
   async #identify(processID: number | undefined, runQuery: RunQuery, check = new RememberedCheck()): Promise<IdentifiedServer> {
@@ -114,9 +168,9 @@ export class Identifier {
    * The server cannot have restarted between the two answers: the application's connection was open before this
    * internal query, and a restart would have closed it. That does not hold behind a pooler, so a standby there is not asked.
    */
-  async #completed(server: IdentifiedServer): Promise<IdentifiedServer> {
+  async #completed(server: IdentifiedServer, asMonitor = this.#asMonitor): Promise<IdentifiedServer> {
     const { row: own, isPooled } = server
-    if (own.may_see || this.#asMonitor === undefined) return server
+    if (own.may_see || asMonitor === undefined) return server
     if (isPooled && own.recovering) {
       this.#warnOfMissingPrivileges(own.user_name)
       return server
@@ -124,7 +178,7 @@ export class Identifier {
 
     const internalQuery = (client: pg.Client) =>
       this.#identify(undefined, async each => (await client.query<CheckRow>({ ...each })).rows[0])
-    const row = await this.#asMonitor(internalQuery).then(
+    const row = await asMonitor(internalQuery).then(
       answer => answer.row,
       error => this.#withoutMonitor(own, error),
     )
@@ -152,6 +206,10 @@ export class Identifier {
     const { incarnation } = this.#node
     return incarnation?.startsWith(`${own.incarnation}/`) ? { ...own, incarnation } : own
   }
+}
+
+function forRows(runQuery: RunQuery): RunRowQuery {
+  return <Row>(text: string) => runQuery({ text, types: OWN_TYPES }) as Promise<Row | undefined>
 }
 
 /**

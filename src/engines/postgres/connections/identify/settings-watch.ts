@@ -19,7 +19,7 @@
  */
 import type { Cluster } from '../../../../core/cluster/cluster.js'
 import type { Node } from '../../../../core/node/node.js'
-import type { NodeViews } from '../../../../core/node/node-view.js'
+import type { ConnectionKind } from '../../../../core/node/node-view.js'
 import type { Clock } from '../../../../core/support/clock.js'
 import { inBackground } from '../../../../core/support/in-background.js'
 import { byDeadline } from '../../driver/dialer.js'
@@ -37,21 +37,21 @@ export interface SettingsWatchContext {
   /** The user of the application's connections. */
   user(): string
   readonly queryMonitor: RunRowQuery
-  /** Runs `work` on a connection of the application's pool. */
-  onPool(work: (query: RunRowQuery) => Promise<void>): Promise<void>
+  /** Runs `work` on a connection of the application's pool, or of the read pool's own. */
+  onPool(work: (query: RunRowQuery) => Promise<void>, kind?: 'reader'): Promise<void>
   /** Has the monitor's connection and those of the pool replaced, each before its next use. */
   replaceConnections(): void
 }
 
 export class SettingsWatch {
-  readonly samples: { monitor?: SettingsSample; application?: SettingsSample } = {}
+  readonly samples: Partial<Record<ConnectionKind, SettingsSample>> = {}
   /** The settings to ask for by name. `undefined`: settings are not compared. The proxy copies each client's instead. */
   names: ReadonlySet<string> | undefined
   readonly #context: SettingsWatchContext
   #stamp: { readonly loadedAt: number; readonly logins: string | null } | undefined
   /** How often the settings may have changed, and how often they had when each sample was taken. */
   #changes = 0
-  readonly #sampledAt = { monitor: -1, application: -1 }
+  readonly #sampledAt = { monitor: -1, application: -1, reader: -1 }
   #checkedAt = Number.NEGATIVE_INFINITY
   #isChecking = false
   #user: string | undefined
@@ -67,7 +67,7 @@ export class SettingsWatch {
   }
 
   /** Call it for each new connection, before its view is noted. Rejects if the connection fails. */
-  async connected(kind: keyof NodeViews, query: RunRowQuery): Promise<void> {
+  async connected(kind: ConnectionKind, query: RunRowQuery): Promise<void> {
     if (!this.isOn) return
     if (kind === 'monitor') await this.#queryStamp(query, true)
     if (this.#isOutdated(kind)) await this.#sample(kind, query)
@@ -111,10 +111,21 @@ export class SettingsWatch {
     const isReplaced = await this.#queryStamp(queryMonitor, false)
     // A pool that the application has not used is not opened for this.
     if (node.views.application !== undefined && this.#isOutdated('application')) void this.refresh()
+    if (node.views.reader !== undefined && node.role === 'primary' && this.#isOutdated('reader')) this.#refreshReader()
     if (!isReplaced && this.#isOutdated('monitor')) await this.#sample('monitor', queryMonitor)
   }
 
-  #isOutdated(kind: keyof NodeViews): boolean {
+  /** It counts as done at once, so that the next check does not begin a second one. */
+  #refreshReader(): void {
+    this.#sampledAt.reader = this.#changes
+    this.#context
+      .onPool(query => this.#sample('reader', query), 'reader')
+      .catch(() => {
+        this.#sampledAt.reader = -1
+      })
+  }
+
+  #isOutdated(kind: ConnectionKind): boolean {
     return this.#sampledAt[kind] !== this.#changes
   }
 
@@ -132,7 +143,7 @@ export class SettingsWatch {
     return hasOtherLogins
   }
 
-  async #sample(kind: keyof NodeViews, query: RunRowQuery): Promise<void> {
+  async #sample(kind: ConnectionKind, query: RunRowQuery): Promise<void> {
     const { cluster, node } = this.#context
     const changes = this.#changes
     const sample = await sampleSettings(query, kind === 'application' ? [...(this.names ?? [])] : [])

@@ -1,0 +1,79 @@
+/** One pool's own connections to a primary: see `sql/connections/separate-pools.ts`. */
+import type pg from 'pg'
+import type { Cluster } from '../../../../core/cluster/cluster.js'
+import type { ConnectLimit } from '../../../../core/cluster/connect-deadlines.js'
+import type { SeparatePool } from '../../../../core/fairness/pool-shares.js'
+import { PoolTurns } from '../../../../core/fairness/pool-turns.js'
+import type { Node } from '../../../../core/node/node.js'
+import type { Clock } from '../../../../core/support/clock.js'
+import { markAsOf } from '../../../sql/connections/separate-pools.js'
+import type { PostgresNodeSpec } from '../../config.js'
+import type { Connection, Driver } from '../../driver/driver.js'
+import { connectTimedOut } from '../../driver/driver-errors.js'
+import type { Identifier } from '../identify/identifier.js'
+import { Connections } from './connections.js'
+import type { Lease } from './lease.js'
+import { ReadOnlySetUp } from './read-only-set-up.js'
+import { separateConfig } from './separate-config.js'
+import { FINISH_SET_UP, FIRST_SET_UP_ONLY } from './set-up.js'
+
+export interface SeparateContext {
+  readonly spec: PostgresNodeSpec
+  readonly node: Node
+  readonly cluster: Cluster
+  readonly driver: Driver
+  readonly clock: Clock
+  readonly limit: ConnectLimit
+  readonly identifier: Identifier
+}
+
+export class SeparateConnections {
+  readonly connections: Connections
+  readonly turns: PoolTurns<Lease>
+
+  constructor(pool: SeparatePool, options: pg.PoolConfig, context: SeparateContext) {
+    const { spec, node, cluster, driver, clock, limit, identifier } = context
+    const { config, sharesUser } = separateConfig(spec.clientConfig, options, driver)
+    const readOnly = pool.isReadOnly ? new ReadOnlySetUp(sharesUser) : undefined
+
+    const clientConfig = {
+      ...config,
+      async onConnect(client: pg.ClientBase): Promise<void> {
+        markAsOf(pool, client)
+        await (readOnly ? readOnly.onConnect(client as Connection, config.onConnect) : config.onConnect?.(client))
+      },
+      [FINISH_SET_UP]: (connection: Connection) => readOnly?.finish(connection),
+      [FIRST_SET_UP_ONLY]: () => readOnly?.isContained === true,
+    }
+    // A connection whose settings apply only within its transactions cannot show them to the check.
+    const identify = identifier.forSeparatePool({ sharesUser, showsReader: () => readOnly?.isContained === false })
+    const connections = new Connections({ ...spec, pool: undefined, clientConfig }, node, cluster, driver, clock, limit, identify)
+
+    const timeoutMs = config.connectionTimeoutMillis || limit.timeoutMs
+    this.connections = connections
+    this.turns = new PoolTurns<Lease>(clock, {
+      timeoutMs,
+      deadline: onLate => connections.deadlines.forQueue(onLate, timeoutMs),
+      timedOut: connectTimedOut,
+      hasFree: () => connections.freeCount > 0,
+      acquire: callback => connections.acquire(callback),
+    })
+    connections.onGivenBack = this.turns.onGivenBack
+  }
+
+  get pool(): pg.Pool {
+    return this.connections.pool
+  }
+
+  get idleCount(): number {
+    return this.connections.idleCount
+  }
+
+  get waitingCount(): number {
+    return this.pool.waitingCount + this.turns.waitingCount
+  }
+
+  endAll(): void {
+    this.connections.endAll()
+  }
+}

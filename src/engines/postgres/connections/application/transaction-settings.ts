@@ -1,0 +1,49 @@
+/** The settings of a connection that cannot keep any, because a pooler shares its sessions: see `read-only-set-up.ts`. */
+import type { Connection } from '../../driver/driver.js'
+import { literal, parseSearchPath, type Statement } from '../../statement/index.js'
+
+export interface Setting {
+  readonly name: string
+  readonly setting: string
+}
+
+interface Commands {
+  /** Unlike a query, a SET takes no snapshot, so the application can still choose the isolation level. */
+  readonly afterBegin: readonly string[]
+  /** Outside a transaction block, SET LOCAL would cause a warning. */
+  readonly beforeStatement: readonly string[]
+}
+
+type Sent = Pick<Statement, 'kind' | 'isMulti' | 'transactionAfter'>
+
+const COMMANDS = new WeakMap<Connection, Commands>()
+
+export function applyToEachTransaction(connection: Connection, settings: readonly Setting[]): void {
+  const calls = settings.map(({ name, setting }) => `pg_catalog.set_config(${literal(name)}, ${literal(setting)}, true)`)
+  COMMANDS.set(connection, { afterBegin: settings.map(setLocal), beforeStatement: [`SELECT ${calls.join(', ')}`] })
+}
+
+/** The statements that must travel with this one, as `Facts.settings`. `undefined`: none. */
+export function settingsToApply(connection: Connection, statement: Sent): readonly string[] | undefined {
+  const commands = commandsFor(connection)
+  if (commands === undefined || statement.kind === 'end') return undefined
+  return statement.isMulti || statement.transactionAfter === 'open' ? commands.afterBegin : commands.beforeStatement
+}
+
+/** An open transaction has its settings already. */
+function commandsFor(connection: Connection): Commands | undefined {
+  const commands = COMMANDS.get(connection)
+  return commands !== undefined && connection.getTransactionStatus?.() === 'I' ? commands : undefined
+}
+
+/** For a cursor or a stream outside a transaction, which sends its own messages: what opens a transaction around it. */
+export function beginWithSettings(connection: Connection): string | undefined {
+  const commands = commandsFor(connection)
+  return commands && ['BEGIN', ...commands.afterBegin].join('; ')
+}
+
+/** SET would take a whole path in one string for the name of a single schema. */
+function setLocal({ name, setting }: Setting): string {
+  const schemas = name === 'search_path' ? parseSearchPath(setting) : []
+  return `SET LOCAL "${name}" TO ${schemas.length > 0 ? schemas.map(literal).join(', ') : literal(setting)}`
+}

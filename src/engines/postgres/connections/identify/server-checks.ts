@@ -1,0 +1,122 @@
+/**
+ * Asks a server what no position query shows, before the core hears the answer that would put it to use: how it sorts text
+ * (`server/collations.ts`), and whether it is a pgpool-II that balances reads (`pgpool.ts`). A check in the background would
+ * let a restarted replica serve wrong rows until its answer.
+ */
+import type pg from 'pg'
+import type { Cluster } from '../../../../core/cluster/cluster.js'
+import type { Node } from '../../../../core/node/node.js'
+import type { Observation } from '../../../../core/position/timeline.js'
+import type { Clock } from '../../../../core/support/clock.js'
+import { ConfigurationError } from '../../../../core/support/errors.js'
+import { RecentMap } from '../../../../core/support/recent-map.js'
+import { byDeadline } from '../../driver/dialer.js'
+import { isServerError } from '../../driver/driver-errors.js'
+import { type CollationRow, CollationView, collationsQuery, versionsIn } from '../../server/collations.js'
+import type { RunRowQuery } from '../../server/settings-sample.js'
+import { BALANCING_PGPOOL, isBalancingPgpool } from './pgpool.js'
+
+/** A balanced address leads to several servers. */
+const MAX_INCARNATIONS = 32
+/** Bounded, because the probe itself may be what makes an unknown pooler close the connection. */
+const MAX_PGPOOL_ATTEMPTS = 3
+
+export interface ServerChecksContext {
+  readonly node: Node
+  readonly cluster: Cluster
+  readonly clock: Clock
+  /** The version of the monitor's server. `undefined`: the monitor has no connection. */
+  monitoredVersion(): number | undefined
+  readonly queryMonitor: RunRowQuery
+  onMonitor<R>(work: (client: pg.Client) => Promise<R>): Promise<R>
+  replaceConnections(): void
+}
+
+export class ServerChecks {
+  /** Set while the address is known to be a pgpool-II that balances reads. No statement may use it then. */
+  refusal: ConfigurationError | undefined
+  readonly #context: ServerChecksContext
+  /** A server loads its libraries when it starts, so each incarnation is asked once. */
+  readonly #collations = new RecentMap<string, CollationView>(MAX_INCARNATIONS)
+  #pgpoolAttemptsLeft = MAX_PGPOOL_ATTEMPTS
+
+  constructor(context: ServerChecksContext) {
+    this.#context = context
+  }
+
+  /** Call it after each poll. `undefined`: nothing is left to ask, as usual. Rejects only with {@link refusal}. */
+  polled({ role, incarnation }: Observation, deadline: number): Promise<void> | undefined {
+    const { node, cluster, clock, monitoredVersion, queryMonitor } = this.#context
+    const version = monitoredVersion()
+    const known = this.#collations.peek(incarnation)
+    if (known !== undefined) this.#note(known)
+
+    const lacksCollations = known === undefined && cluster.nodes.length > 1
+    const mayBePgpool = role === 'primary' && !node.balanced && this.#pgpoolAttemptsLeft > 0
+    if (version === undefined || !(lacksCollations || mayBePgpool)) return this.refusal && Promise.reject(this.refusal)
+
+    const checks = Promise.all([
+      lacksCollations && this.#learn(incarnation, version, queryMonitor),
+      mayBePgpool && this.#checkForPgpool(),
+    ])
+    return byDeadline(checks, deadline, clock)
+      .catch(() => lacksCollations && this.#note(this.#collations.peek(incarnation) ?? CollationView.UNKNOWN))
+      .then(() => this.refusal && Promise.reject(this.refusal))
+  }
+
+  /** Call it for each new connection of the application, which may be the first to reach a restarted server. */
+  async connected(incarnation: string, version: number, query: RunRowQuery): Promise<void> {
+    const { node, cluster } = this.#context
+    if (this.refusal !== undefined) throw this.refusal
+    if (cluster.nodes.length === 1) return
+
+    const view = await this.#learn(incarnation, version, query)
+    // The next answer from the address may come from a server that does not differ.
+    const ofPrimary = cluster.primary?.views.server
+    const difference = node.balanced && ofPrimary instanceof CollationView ? view.differenceFrom(ofPrimary) : undefined
+    if (difference !== undefined) throw new ConfigurationError(`a server behind ${node.id} serves no reads while ${difference}`)
+  }
+
+  /** A server that refuses the query counts as having no versions. Rejects if the connection fails. */
+  async #learn(incarnation: string, version: number, query: RunRowQuery): Promise<CollationView> {
+    const ask = async (): Promise<CollationView> => {
+      const text = `SELECT pg_catalog.json_agg(c)::pg_catalog.text AS json FROM (${collationsQuery(version)}) AS c`
+      const row = await query<{ readonly json: string }>(text).catch(error =>
+        isServerError(error) ? undefined : Promise.reject(error),
+      )
+      return new CollationView(versionsIn(JSON.parse(row?.json ?? '[]') as CollationRow[]))
+    }
+
+    const view = this.#collations.get(incarnation) ?? (await ask())
+    this.#collations.set(incarnation, view)
+    this.#note(view)
+    return view
+  }
+
+  #note(view: CollationView): void {
+    const { node, cluster } = this.#context
+    if (node.views.server !== view) cluster.noteView(node, 'server', view)
+  }
+
+  /** A pgpool-II that balances is asked again at each poll, so that the refusal ends with its cause. */
+  async #checkForPgpool(): Promise<void> {
+    const { node, onMonitor, replaceConnections } = this.#context
+    const attemptsLeft = this.#pgpoolAttemptsLeft
+    this.#pgpoolAttemptsLeft = 0
+
+    try {
+      const isBalancing = await onMonitor(isBalancingPgpool)
+      const { found, why, advice } = BALANCING_PGPOOL
+      this.refusal = isBalancing ? new ConfigurationError(`${node.id} ${found}: ${why}. To fix this, ${advice}`) : undefined
+      if (isBalancing) replaceConnections()
+    } catch (error) {
+      if (!isServerError(error)) this.#pgpoolAttemptsLeft = attemptsLeft - 1
+    }
+    if (this.refusal !== undefined) this.#pgpoolAttemptsLeft = MAX_PGPOOL_ATTEMPTS
+  }
+}
+
+/** Call it when every server has been polled once. Throws {@link ConfigurationError}. */
+export function refuseBalancingPgpool(nodes: readonly { readonly checks: ServerChecks }[]): void {
+  for (const { checks } of nodes) if (checks.refusal !== undefined) throw checks.refusal
+}

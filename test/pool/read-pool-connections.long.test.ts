@@ -1,0 +1,208 @@
+/** The read pool's own connections to the primary, and replicas that differ from one pool's. The replica is paused. */
+import { describe, expect, onTestFinished, test } from 'vitest'
+import { tidemark as onMysql } from '../../src/engines/mysql/index.js'
+import { tidemark as onPostgres, type Tidemark } from '../../src/engines/postgres/index.js'
+import { grantsFor } from '../../src/engines/postgres/server/grants.js'
+import { type Connection, ORMS } from '../orm/readers/instances.js'
+import { describeEachEngine, inSession, newId, REPLICA, WHERE } from '../orm/servers.js'
+import { DRIVERS } from '../rules/table/drivers.js'
+import { pgBouncerMissing, startPgBouncer } from '../support/pgbouncer.js'
+
+const READ_ONLY = /read.only/i
+const DENIED = /denied/
+/** Without TLS, a password would need MySQL's public key. */
+const PASSWORD = { postgres: 'secret', mysql: '' }
+const SCHEMA = {
+  postgres: [
+    'CREATE TABLE salaries (id int)',
+    'CREATE FUNCTION purge_notes() RETURNS int LANGUAGE sql AS $$ DELETE FROM notes; SELECT 1 $$',
+    "CREATE ROLE reader LOGIN PASSWORD 'secret'; CREATE ROLE visitor; GRANT SELECT ON notes, here TO reader, visitor",
+    grantsFor(['reader']),
+    "CREATE ROLE leaver LOGIN PASSWORD 'secret' IN ROLE reader",
+  ],
+  mysql: [
+    'CREATE TABLE salaries (id int)',
+    'CREATE FUNCTION purge_notes() RETURNS int DETERMINISTIC BEGIN DELETE FROM notes; RETURN 1; END',
+    'CREATE USER reader, leaver',
+    'GRANT REPLICATION CLIENT ON *.* TO reader, leaver',
+    'GRANT SELECT ON notes TO reader, leaver',
+    'GRANT SELECT ON here TO reader',
+  ],
+}
+
+const insert = () => `INSERT INTO notes VALUES (${newId()})`
+const sending = (sql: string) => (connection: Connection) => new Promise<void>(done => connection.query(sql, () => done()))
+
+describeEachEngine(
+  "the read pool's connections",
+  servers => {
+    const { engine, sql } = servers
+    const driver = DRIVERS[engine]
+    const reader = { user: 'reader', password: PASSWORD[engine] }
+    const asReader = (username = 'reader') =>
+      Object.assign(new URL(servers.cluster.url(REPLICA)), { username, password: reader.password }).href
+
+    async function open(options: object = {}): Promise<{ db: Tidemark; lines: string[] }> {
+      const tidemark = (engine === 'mysql' ? onMysql : onPostgres) as typeof onPostgres
+      const lines: string[] = []
+      const logger = { warn: (line: string) => lines.push(line) }
+      const db = await tidemark({ ...(servers.options() as object), primary: servers.cluster.url('primary'), logger, ...options })
+      onTestFinished(() => db.close())
+      return { db, lines }
+    }
+
+    const setUp = (pool: Tidemark['pool'], text: string) =>
+      pool.on((engine === 'mysql' ? 'connection' : 'connect') as 'connect', sending(text) as never)
+    const read = (db: Tidemark, text: string) => driver.query(db.replica.pool, text)
+    const asAuthor = <T>(db: Tidemark, work: () => Promise<T>) =>
+      inSession(db, () => driver.query(db.primary.pool, insert()).then(work))
+
+    async function onClient(db: Tidemark, texts: string[], send: 'query' | 'stream' = 'query') {
+      const client = await driver.checkOut(db.replica.pool)
+      try {
+        for (const text of texts.slice(0, -1)) await client.query(text)
+        return await client[send](texts.at(-1)!)
+      } finally {
+        client.release()
+      }
+    }
+
+    /** Each sends a statement through the read pool. */
+    const waysOf = (db: Tidemark) => [
+      (text: string) => read(db, text),
+      (text: string) => onClient(db, [text]),
+      (text: string) => onClient(db, ['BEGIN', text]),
+      (text: string) => onClient(db, [text], 'stream'),
+    ]
+
+    test.for(['a replica', 'no replica'])(
+      'with %s, a function cannot write, also on a connection that was reset',
+      async setup => {
+        const { db } = await open(setup === 'no replica' ? { replicas: undefined } : {})
+
+        for (const send of [...waysOf(db), ...waysOf(db)]) {
+          await expect(asAuthor(db, () => send('SELECT purge_notes()'))).rejects.toThrow(READ_ONLY)
+        }
+        expect(await driver.query(db.primary.pool, 'SELECT id FROM notes')).not.toEqual([])
+      },
+    )
+
+    test("a read that moves keeps the reader's user, and no other pool reads as that user", async () => {
+      const { db, lines } = await open({ replicas: asReader() })
+      await expect.poll(() => read(db, WHERE)).toEqual([{ node: 'replica' }])
+
+      for (const send of waysOf(db)) {
+        expect(await asAuthor(db, () => send(WHERE))).toEqual([{ node: 'primary' }])
+        await expect(asAuthor(db, () => send('SELECT * FROM salaries'))).rejects.toThrow(DENIED)
+      }
+      expect(await read(db, WHERE)).toEqual([{ node: 'replica' }])
+      expect(lines.join()).not.toContain('serves no reads')
+
+      expect(await driver.query(db.eventual.pool, WHERE)).toEqual([{ node: 'primary' }])
+      expect(lines.join()).toMatch(/serves no reads of db.pool while its connections have the user "reader"/)
+    })
+
+    test('a replica with another user serves no read of db.pool, even if the monitor has one user for both', async () => {
+      const { user, password } = servers.login()
+      for (const more of [{}, { monitor: { user, password } }]) {
+        const { db } = await open({ replicas: asReader(), ...more })
+        for (let n = 0; n < 3; n++) expect(await inSession(db, () => driver.query(db.pool, WHERE))).toEqual([{ node: 'primary' }])
+      }
+    })
+
+    test("a read that moves keeps the setup of the read pool's listener, which no other pool gets", async () => {
+      const { db } = await open()
+      setUp(db.replica.pool, sql.setZone)
+      const [ofWriter] = await driver.query(db.primary.pool, sql.noon)
+
+      await expect.poll(() => read(db, sql.noon)).toEqual([{ node: 'replica', noon: '20' }])
+      expect(await asAuthor(db, () => read(db, sql.noon))).toEqual([{ node: 'primary', noon: '20' }])
+      expect(await read(db, sql.noon)).toEqual([{ node: 'replica', noon: '20' }])
+      expect(await driver.query(db.eventual.pool, sql.noon)).toEqual([ofWriter])
+    })
+
+    test("a suffix that chooses the server is no part of the reader's user on the primary", async () => {
+      const { db } = await open({ replicas: asReader('reader|replica') })
+      expect(await read(db, 'SELECT current_user AS who')).toEqual([{ who: expect.stringMatching(/^reader(@|$)/) }])
+    })
+
+    test('the start logs that the primary refuses the login of the reader', async () => {
+      const { lines } = await open({ replicas: asReader('nobody') })
+      expect(lines.join()).toMatch(/the read pool cannot connect to the primary/)
+    })
+
+    describe.each(Object.entries(ORMS))('with a reader of %s', (_, create) => {
+      async function attached(ofReader: object) {
+        const writer = await create({ engine, login: servers.login() })
+        const second = await create({ engine, login: servers.login(REPLICA), ...ofReader })
+        onTestFinished(async () => void (await Promise.all([writer.close(), second.close()])))
+
+        const db = await writer.attach(servers.options({ replicas: undefined, readers: [second.orm] }))
+        const moved = (text: string) => inSession(db, () => writer.save(newId()).then(() => second.query(text)))
+        return { writer, second, moved }
+      }
+
+      test.for([REPLICA, 'primary'])('at the address of %s, it keeps its user and its hooks, and cannot write', async node => {
+        const login = { ...servers.login(node), ...reader }
+        const { writer, second, moved } = await attached({ login, onConnection: sending(sql.setZone) })
+
+        expect(await moved(sql.noon)).toEqual([{ node: 'primary', noon: '20' }])
+        await expect(moved('SELECT * FROM salaries')).rejects.toThrow(DENIED)
+        await expect.poll(() => second.query(sql.noon)).toEqual([{ node: node === REPLICA ? 'replica' : node, noon: '20' }])
+        expect(await writer.query(sql.noon)).not.toMatchObject([{ noon: '20' }])
+      })
+
+      test('attach() rejects if the primary refuses its login', async () => {
+        // The paused replica still accepts it.
+        await servers.cluster.query('primary', `ALTER USER leaver ${engine === 'mysql' ? "IDENTIFIED BY 'other'" : 'NOLOGIN'}`)
+        const login = { ...servers.login(REPLICA), ...reader, user: 'leaver' }
+
+        await expect(attached({ login })).rejects.toThrow('the read pool cannot connect')
+      })
+    })
+
+    if (engine === 'mysql') {
+      test('a temporary table may be filled from a query, but opens no way to write', async () => {
+        const { db } = await open()
+        const copy = 'CREATE TEMPORARY TABLE copied SELECT node FROM here'
+
+        expect(await onClient(db, [copy, 'SELECT node FROM copied'])).toEqual([{ node: 'primary' }])
+        await expect(onClient(db, [copy, 'DELETE FROM notes'])).rejects.toThrow(READ_ONLY)
+        await expect(onClient(db, ['CREATE TEMPORARY TABLE purged SELECT purge_notes() AS n'])).rejects.toThrow(READ_ONLY)
+      })
+    } else {
+      test.skipIf(pgBouncerMissing).for(['transaction', 'session'])(
+        "behind a pooler in %s mode, a read that moves keeps its role and cannot write, and the writer's sessions get neither",
+        async mode => {
+          const pooler = await startPgBouncer(servers.cluster.url('primary'), { settings: { pool_mode: mode } })
+          onTestFinished(() => pooler.close())
+          const { db } = await open({ primary: pooler.url })
+          for (const text of ['BEGIN', 'SET ROLE visitor', "SET app.tenant = 'a'", 'COMMIT']) setUp(db.replica.pool, text)
+          const state = "SELECT current_user::text AS who, current_setting('app.tenant', true) AS tenant, node FROM here"
+
+          for (const send of waysOf(db)) {
+            expect(await asAuthor(db, () => send(state))).toEqual([{ who: 'visitor', tenant: 'a', node: 'primary' }])
+            await expect(asAuthor(db, () => send('SELECT purge_notes()'))).rejects.toThrow(READ_ONLY)
+            expect(await driver.query(db.primary.pool, state)).not.toMatchObject([{ who: 'visitor' }])
+          }
+        },
+      )
+    }
+
+    // This ends the cluster's primary, so it comes last.
+    test("a promoted replica takes writes as the writer's user, and the read pool keeps its own", async () => {
+      const { cluster } = servers
+      await cluster.resume(REPLICA)
+      await cluster.caughtUp()
+      const { db } = await open({ replicas: asReader() })
+      await read(db, WHERE)
+
+      await cluster.kill('primary')
+      await cluster.promote(REPLICA)
+
+      await expect.poll(() => asAuthor(db, () => read(db, WHERE)).catch(String)).toEqual([{ node: 'primary' }])
+      await expect(read(db, 'SELECT * FROM salaries')).rejects.toThrow(DENIED)
+    })
+  },
+  engine => SCHEMA[engine],
+)
