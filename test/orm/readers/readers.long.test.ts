@@ -107,7 +107,9 @@ describeRule('readers', { replicas: 2, except, schema }, servers => {
 
       // Knex 2.4 has no readOnly, without which a transaction of MySQL uses the primary.
       const ofTransactions = name === 'Knex 2' && engine === 'mysql' ? 'primary' : REPLICA
-      expect((await afterChecks(() => inSession(db, readInEachWay))).result).toEqual([false, REPLICA, ofTransactions])
+      // After a transaction on the primary, the session does not go back to the paused replica.
+      const isFound = ofTransactions === 'primary'
+      expect((await afterChecks(() => inSession(db, readInEachWay))).result).toEqual([isFound, REPLICA, ofTransactions])
       expect(await author.run(readInEachWay)).toEqual([true, 'primary', 'primary'])
       await expect(author.run(() => reader.save(newId()))).rejects.toThrow('db.replica.pool refuses this statement')
     })

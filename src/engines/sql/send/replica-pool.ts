@@ -26,7 +26,7 @@ export function isReadOfReplicaPool(
 }
 
 /** The options with which a lag check must be sent, without a session. `undefined`: it runs with those that it has. */
-export function lagCheckOptions(statement: SqlStatement, options: StatementOptions, scope?: Scope): StatementOptions | undefined {
+export function lagCheckOptions(statement: SqlStatement, options: StatementOptions, scope: Scope): StatementOptions | undefined {
   const hasThem = options.ladder === ON_ANY_REPLICA.ladder
   const lagCheckOf = typeof scope === 'object' ? scope : undefined
   return !hasThem && isReadOfReplicaPool(statement, options) ? copyWith(options, { ...ON_ANY_REPLICA, lagCheckOf }) : undefined

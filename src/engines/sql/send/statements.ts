@@ -274,7 +274,7 @@ export abstract class SqlStatements<T extends SqlTypes> {
     if (refusal !== undefined) return Promise.reject(refusal)
 
     // A lag check of the replica pool leaves its session and its client's connection.
-    const forLagCheck = classified.statement.showsReplication && lagCheckOptions(classified.statement, options)
+    const forLagCheck = classified.statement.showsReplication && lagCheckOptions(classified.statement, options, scope)
     if (forLagCheck && this.#hasReplica()) {
       return this.#checkLag({ input, values, text, classified, options: forLagCheck, firstSentAt: undefined })
     }
@@ -348,6 +348,7 @@ export abstract class SqlStatements<T extends SqlTypes> {
       ladder: options.ladder,
       on: options.on ?? classified.statement.hint,
       side: options.side,
+      lagCheckOf: options.lagCheckOf,
       share: typeof options.share === 'object' ? options.share : undefined,
       bookmark: options.bookmark,
       isStream: isStream(statement.input),
@@ -383,6 +384,8 @@ export abstract class SqlStatements<T extends SqlTypes> {
       share: shareOfStatement(classified, options),
       signal: options.signal ?? options.waitSignal,
       writePolicy: options.writePolicy,
+      side: options.side,
+      showsReplicatedRows: classified.showsReplicatedRows,
       bookmark: options.bookmark,
       isStream: isStream(statement.input),
       // The caller declared this statement a read, but a replica refused it. So we do not know which tables it writes.

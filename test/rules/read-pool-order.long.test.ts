@@ -1,0 +1,132 @@
+/** The read pool answers as a plain pool on one replica: a read never shows an older state than an earlier one. */
+import { afterEach, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { collect } from '../support/failover.js'
+import { until } from '../support/until.js'
+import { DRIVERS } from './table/drivers.js'
+import { type Caller, describeRule, type Exception, newId, REPLICA, Table, User } from './table/index.js'
+import type { Engine } from './table/servers.js'
+import { openShop, openShops, type Path, type Shop } from './two-pools/shops.js'
+
+const REPLICAS = [REPLICA, 'replica-2']
+
+const schema = (engine: Engine) => [
+  engine === 'mysql' ? 'CREATE TABLE views (id int) ENGINE = MEMORY' : 'CREATE UNLOGGED TABLE views (id int)',
+]
+
+describeRule('the read pool never goes back in time', { replicas: 2 }, servers => {
+  const where = `SELECT port FROM ${servers.here}`
+  const nodeOf = async ({ send }: Path) => servers.nodeAt((await send('replica', where))[0].port)!
+  const untilOnReplica = (path: Path) => until(async () => (await nodeOf(path)) !== 'primary', `a replica serves ${path.name}`)
+  let twoReplicas: Shop
+
+  beforeAll(async () => {
+    twoReplicas = await openShop(servers, { replicas: REPLICAS.map(name => servers.url(name)) })
+    await until(async () => new Set(await nodesOfRequests()).size === 2, 'requests spread over the replicas')
+    return () => twoReplicas.close()
+  })
+
+  afterEach(async () => {
+    for (const replica of REPLICAS) await servers.cluster.resume(replica)
+    await servers.cluster.caughtUp()
+  })
+
+  async function nodesOfRequests(): Promise<string[]> {
+    const [path] = twoReplicas.paths
+    const nodes = await Promise.all([1, 2, 3, 4].map(() => path.site.request(new Map(), () => nodeOf(path), {})))
+    return nodes.filter(node => node !== 'primary')
+  }
+
+  /** Returns a read of a row that only the primary has. */
+  async function insertWhilePaused(): Promise<string> {
+    for (const replica of REPLICAS) await servers.cluster.pause(replica)
+    const id = newId()
+    await servers.cluster.query('primary', `INSERT INTO notes VALUES (${id})`)
+    return `SELECT id FROM notes WHERE id = ${id}`
+  }
+
+  test('concurrent jobs stay on one replica, on every path', async () => {
+    const { paths } = twoReplicas
+    for (const path of paths) await untilOnReplica(path)
+
+    const nodes = await Promise.all([...paths, ...paths, ...paths].map(nodeOf))
+    expect(new Set(nodes.filter(node => node !== 'primary')).size).toBe(1)
+  })
+
+  test("a client's lag check describes the server of its reads, also in a request", async () => {
+    const { db, site } = twoReplicas.paths[0]
+    const isMysql = servers.engine === 'mysql'
+    const lagCheck = isMysql ? 'SHOW REPLICA STATUS' : 'SELECT pg_last_wal_replay_lsn()'
+    async function story(): Promise<(string | undefined)[]> {
+      const client = await DRIVERS[servers.engine].checkOut(db.replica.pool)
+      using reads = collect('tidemark:read')
+      for (const sql of [lagCheck, where, lagCheck, where]) await client.query(sql)
+      client.release()
+      return reads.messages.map(({ node }) => node).filter(node => node !== 'primary')
+    }
+
+    expect(new Set(await story()).size).toBe(1)
+    expect(new Set(await site.request(new Map(), story, {})).size).toBe(1)
+  })
+
+  test('a job that has read on the primary returns to a replica only when that has caught up, also through ORMs', async () => {
+    const shops = await openShops(servers)
+    onTestFinished(async () => void (await Promise.all(shops.map(shop => shop.close()))))
+    const paths = shops.flatMap(shop => shop.paths)
+    for (const path of paths) await untilOnReplica(path)
+    const read = await insertWhilePaused()
+
+    for (const { db } of shops) {
+      const client = await DRIVERS[servers.engine].checkOut(db.replica.pool)
+      // Tidemark sends such a transaction to the primary.
+      await client.query(servers.engine === 'mysql' ? 'START TRANSACTION' : 'BEGIN ISOLATION LEVEL SERIALIZABLE READ ONLY')
+      expect(await client.query(read)).toHaveLength(1)
+      await client.query('COMMIT').finally(client.release)
+    }
+    for (const { name, send } of paths) expect(await send('replica', read), name).toHaveLength(1)
+
+    await servers.cluster.resume(REPLICA)
+    for (const path of paths) await untilOnReplica(path)
+  })
+
+  if (servers.engine !== 'postgres') return
+
+  test('workers import a snapshot that another transaction has exported', async () => {
+    const { db, paths } = twoReplicas
+    await untilOnReplica(paths[0])
+    const clients = await Promise.all([1, 2, 3, 4].map(() => db.replica.pool.connect()))
+    for (const client of clients) await client.query('BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY')
+
+    const [leader, ...workers] = clients
+    await leader.query(where)
+    const { id } = (await leader.query('SELECT pg_export_snapshot() AS id')).rows[0]
+    const imports = await Promise.allSettled(workers.map(worker => worker.query(`SET TRANSACTION SNAPSHOT '${id}'`)))
+
+    for (const client of clients) await client.query('ROLLBACK').finally(() => client.release())
+    expect(imports.map(({ status }) => status)).toEqual(['fulfilled', 'fulfilled', 'fulfilled'])
+  })
+})
+
+describeRule('a join with a table that replicas lack binds its request', { schema }, servers => {
+  const except: Exception = ({ mode, path }) => {
+    if (servers.engine === 'mysql' && path === 'transaction') return 'beside a MEMORY table, no transaction runs on a replica'
+    return mode !== 'sessions' && 'its fence needs every commit'
+  }
+
+  test('on every path', async () => {
+    await using table = await Table.open(servers, { except })
+
+    await table.each(async (cell, together) => {
+      const id = await together(async () => newId())
+      const [read, join] = ['', ' LEFT JOIN views USING (id)'].map(more => `SELECT id FROM notes${more} WHERE id = ${id}`)
+      await cell.untilOnReplica()
+      await cell.read(join)
+      await together(async () => {
+        await servers.cluster.pause(REPLICA)
+        await servers.cluster.query('primary', `INSERT INTO notes VALUES (${id})`)
+      })
+
+      const page = async (caller: Caller) => [(await caller.read(join)).length, (await caller.read(read)).length]
+      expect(await cell.request(page, { user: new User() })).toEqual([1, 1])
+    })
+  })
+})
