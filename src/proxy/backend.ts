@@ -241,6 +241,7 @@ function observed({ database, writes }: Context): Backend['db'] {
     },
     status: () => database.status().map(statusOf),
     dryRunResult: () => database.dryRunResult(),
+    lowOffload: () => database.lowOffload(),
     wake: () => database.wake(),
     explain: (token, options) => database.explain(token, options),
     get waiting() {

@@ -54,6 +54,35 @@ test('short pages still wait for a replica with little lag, even beside a job th
   expect(db.core.stats().waits.succeeded).toBeGreaterThan(10)
 })
 
+describe("while transactions hold all of the primary's connections", () => {
+  async function readBesideTransactions(lagMs: number, heldMs: number) {
+    const world = await latestWorld({ lagMs }, { maxConnections: 2 })
+    const { db, during, simulation, pass } = world
+    await world.browse(10)
+
+    const hold = () => new Promise<void>(resolve => simulation.clock('app').setTimer(resolve, heldMs))
+    const transactions = [1, 2].map(() => db.session().transaction(hold))
+    await pass(5)
+
+    const session = db.session()
+    const tookMs = await timeOf(world, 1, () => session.read(['k']))
+    await during(() => Promise.all(transactions))
+    return { node: session.lastOutcome?.node, guarantee: session.lastOutcome?.guarantee, tookMs }
+  }
+
+  test.each([20, 300])('a replica with %i ms of lag takes the read', async lagMs => {
+    const { tookMs, ...outcome } = await readBesideTransactions(lagMs, 800)
+    expect(outcome).toEqual({ node: 'b', guarantee: 'latest' })
+    expect(tookMs).toBeLessThan(lagMs + 25)
+  })
+
+  test('the primary takes it if a connection is free sooner', async () => {
+    const { tookMs, ...outcome } = await readBesideTransactions(300, 100)
+    expect(outcome).toEqual({ node: 'a', guarantee: 'latest' })
+    expect(tookMs).toBeLessThan(110)
+  })
+})
+
 test('reads without a session may use all of the primary’s slots, and a session does not wait behind them', async () => {
   const world = await latestWorld({ lagMs: 60_000 }, { ladder: [fastest({ maxInFlight: 9 })] })
   const { cluster, db, during, pass } = world
