@@ -1,8 +1,10 @@
 /** The replica is paused and lacks a commit, so a read stays there only if the token store allows it. */
+import { AsyncResource } from 'node:async_hooks'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { mysqlTokenStore } from '../../src/engines/mysql/index.js'
 import { postgresTokenStore, type Tidemark } from '../../src/engines/postgres/index.js'
 import { memoryTokenStore } from '../../src/index.js'
+import { gate } from '../http/fixtures.js'
 import { PATIENCE_MS } from '../support/patience.js'
 import { whilePaused } from '../support/replicas.js'
 import { until } from '../support/until.js'
@@ -126,6 +128,56 @@ describeRule('a shared write', {}, servers => {
     }
     return { store: { get: (key: string) => memory.get(key), raise }, seen }
   }
+
+  test("of a job is not stored again by a stranger's open transaction", async () => {
+    const { store, seen } = watchedStore()
+    const { db, transaction } = await open('Kysely', { store })
+    const [hasWritten, mayCommit] = [gate(), gate()]
+    const order = db.session().run(() =>
+      transaction(async tx => {
+        await tx.query(insert(newId()))
+        hasWritten.open()
+        await mayCommit.opened
+      }),
+    )
+    await hasWritten.opened
+
+    await db.background.run(() => db.shareWrites({ users: ['fan 1'] }))
+    await db.shareWrites({ users: ['fan 2'] })
+    mayCommit.open()
+    await order
+
+    expect(seen.keys).toEqual(['fan 1', 'fan 2'])
+  })
+
+  test("takes effect at a request's commit from background.run(), and after the request has lost its context", async () => {
+    const { db, share } = await open('Kysely', { store: memoryTokenStore() })
+    const outside = new AsyncResource('a callback')
+    type Work = () => Promise<unknown>
+    const ways = [
+      (commit: Work) => db.background.run(share).then(commit),
+      (commit: Work) => outside.runInAsyncScope(() => share().then(commit)),
+    ]
+
+    for (const shareAndCommit of ways) {
+      await untilOnReplica(db, 'ann')
+      const id = newId()
+      await db.session().run(async () => {
+        const client = await driver.checkOut(db.pool)
+        await client.query('BEGIN')
+        await client.query(insert(newId()))
+        // The replica gets the position that is stored at once, so only a share at the commit can make the readers leave it.
+        await shareAndCommit(async () => {
+          await untilOnReplica(db, 'ann')
+          await whilePaused(servers.cluster, async () => {
+            await client.query(insert(id))
+            await client.query('COMMIT').finally(client.release)
+            expect(await readBoth(db, 'ann', select(id))).toEqual(['primary', 'primary'])
+          })
+        })
+      })
+    }
+  })
 
   test('has a limit for all calls together, and a small call does not wait for the large ones to end', async () => {
     const { store, seen } = watchedStore()

@@ -35,7 +35,7 @@ export const SHARED_WRITE_MUTANTS: readonly Mutant[] = [
     'share-without-session-ignores-transactions',
     'a call without a session shares only at once',
     PENDING,
-    '(!meansCommit && isUnclear(transaction))',
+    '!meansCommit && transaction.begunIn === undefined',
     'false',
   ),
   mutant(

@@ -6,7 +6,7 @@
 import { waitsWith } from '../commit-wait/commit-wait.js'
 import type { EngineNode, Lease } from '../execution/engine.js'
 import { type ExecutionContext, policyOf } from '../execution/execution-context.js'
-import { addKeys, type OpenTransaction } from '../execution/pending-shares.js'
+import { moveKeys, type OpenTransaction } from '../execution/pending-shares.js'
 import { Position } from '../position/position.js'
 import { keepWritten } from '../read/own-values.js'
 import type { KeptValue, KeptWrite } from '../routing/session-cache.js'
@@ -135,8 +135,7 @@ export class TransactionRecord<L extends Lease> {
 
   /** The transaction of `earlier` continues here, on another connection. */
   takeSharesOf(earlier: TransactionRecord<L>): void {
-    const keys = earlier.#shares?.keys
-    if (keys !== undefined && this.#shares !== undefined) addKeys(this.#shares, keys)
+    if (earlier.#shares !== undefined && this.#shares !== undefined) moveKeys(earlier.#shares, this.#shares)
     earlier.#closeShares()
   }
 
