@@ -1,9 +1,10 @@
-/** Caches hide no write from its author, and give no user's value to another. */
+/** Caches and `db.eventual` hide no write from its author, and give no user's value to another. */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { appliedOn, fencedCache, memoryCacheStore, NotAppliedError, primary, sessionCache } from '../../src/index.js'
 import { gate } from '../http/fixtures.js'
 import { PATIENCE_MS } from '../support/patience.js'
 import { until } from '../support/until.js'
+import { type Client, DRIVERS } from './table/drivers.js'
 import { describeRule, newId, REPLICA } from './table/index.js'
 import { type OpenOrm, openOrm } from './table/orm-transactions.js'
 
@@ -12,7 +13,14 @@ const except = { PgBouncer: 'these rules stay within the process' }
 const HOUR_MS = 3_600_000
 const insert = (id = newId()) => `INSERT INTO notes VALUES (${id})`
 
-describeRule('a user gets their own values', { except }, servers => {
+const SAVE = {
+  postgres: 'CREATE FUNCTION save(n int) RETURNS int LANGUAGE sql AS $$ INSERT INTO notes VALUES (n) RETURNING id $$',
+  mysql:
+    'CREATE FUNCTION save(n int) RETURNS int DETERMINISTIC MODIFIES SQL DATA BEGIN INSERT INTO notes VALUES (n); RETURN n; END',
+}
+
+describeRule('a user gets their own values', { except, schema: engine => [SAVE[engine]] }, servers => {
+  const driver = DRIVERS[servers.engine]
   const select = (id: number) => `SELECT id FROM notes WHERE id = ${id}`
   let orm: OpenOrm
 
@@ -44,6 +52,44 @@ describeRule('a user gets their own values', { except }, servers => {
 
     expect(await Promise.all(['ann', 'bob', 'cy'].map(visit))).toEqual([['ann'], ['bob'], ['cy']])
     expect(loads).toBe(1)
+  })
+
+  describe('db.eventual', () => {
+    async function onClient(send: (client: Client) => Promise<unknown>): Promise<void> {
+      const client = await driver.checkOut(orm.db.eventual.pool)
+      await send(client).finally(client.release)
+    }
+    const inTransaction = (begin: string, sql: string) =>
+      onClient(async client => {
+        for (const each of [begin, sql, 'COMMIT']) await client.query(each)
+      })
+    const paths: Record<string, (sql: string) => Promise<unknown>> = {
+      'query()': sql => orm.db.eventual.query(sql),
+      'its pool': sql => driver.query(orm.db.eventual.pool, sql),
+      'a client': sql => onClient(client => client.query(sql)),
+      'a cursor': sql => onClient(client => client.stream(sql)),
+      'a transaction': sql => inTransaction('BEGIN', sql),
+    }
+
+    describe.each(Object.entries(paths))('through %s', (_, send) => {
+      test.each([
+        ['an INSERT', insert],
+        ['a function', (id: number) => `SELECT save(${id})`],
+      ])("gives the write of %s to the session's token", async (_, write) => {
+        const [author, id] = [orm.db.session(), newId()]
+        await author.run(() => send(write(id)))
+
+        expect(await driver.query(orm.db.session(author.token()).pool, select(id))).toHaveLength(1)
+      })
+    })
+
+    test("still reads from the replica, which lacks the session's write", async () => {
+      const [author, id] = [orm.db.session(), newId()]
+      await author.run(async () => {
+        await orm.db.eventual.query(insert(id))
+        await expect.poll(() => driver.query(orm.db.eventual.pool, select(id))).toEqual([])
+      })
+    })
   })
 
   describe('the session cache', () => {

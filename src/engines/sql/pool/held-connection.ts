@@ -332,14 +332,15 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
     // Otherwise SET LOCAL and SET TRANSACTION would count as writes, and the session's next reads would wait for them.
     const standby = classified.standby || isLeftToReplica || this.#standsIn || statement.modes !== undefined
     const hasCommitWait = text !== undefined && this.#statements.executor.commitWait !== undefined
+    const consequences = consequencesOf(classified, { path: text === undefined ? 'cursor' : 'kept', standby, hasCommitWait })
 
     return {
       statement,
       standby,
-      session: sessionOf(scope),
+      session: sessionOf(this.#statements.executor.authorOf(scope, consequences)),
       scopes: standby ? undefined : this.#statements.scopesOf(classified, options),
       writePolicy: options.writePolicy,
-      consequences: consequencesOf(classified, { path: text === undefined ? 'cursor' : 'kept', standby, hasCommitWait }),
+      consequences,
       cache: options.cache,
       reason: sent.reason ?? (hasOwnReason ? primaryReasonOf(sent, this.#statements.executor.cluster, true, text) : undefined),
       guarantee: options.guarantee ?? (scope === 'latest' || scope === 'commit-wait' ? scope : undefined),
