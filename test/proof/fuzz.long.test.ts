@@ -1,5 +1,5 @@
 import fc from 'fast-check'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { openCommandLineTarget } from '../../proof/fuzz/command-line-target.js'
 import { type EntryPoint, openConfigurationTarget } from '../../proof/fuzz/configuration-target.js'
 import { SECRETS } from '../../proof/fuzz/forged-tokens.js'
@@ -89,6 +89,15 @@ describe('nothing is found in', () => {
       await target.close()
     }
   })
+})
+
+test('a database that is closed because no server answers leaves no timer behind', async () => {
+  const target = await openConfigurationTarget()
+  onTestFinished(target.close)
+  for (const options of [{}, { nodes: undefined, primary: '' }]) {
+    expect(await target.check({ entryPoint: 'tidemark, with good nodes', options })).toBeUndefined()
+  }
+  expect(target.seen.counts).toEqual({ 'tidemark, with good nodes: refused': 2 })
 })
 
 describe('what is broken is found:', () => {

@@ -187,6 +187,13 @@ export function destroy(client: pg.ClientBase, reason?: Error): void {
   ;(client as Connection).connection?.stream?.destroy(reason)
 }
 
+/** Resolves when the client's socket is closed. */
+export function untilDestroyed(client: pg.ClientBase): Promise<void> {
+  const socket = (client as pg.Client).connection?.stream
+  if (socket?.destroyed !== false) return Promise.resolve()
+  return new Promise(resolve => socket.once('close', () => resolve()))
+}
+
 /** Fails the client's pending queries and all later ones, as {@link destroy} does, but leaves its socket open and unread. */
 export function abandon(client: pg.Client | pg.PoolClient): void {
   const { connection: wire } = client as pg.Client

@@ -29,7 +29,7 @@ import { EarlyConnection } from '../../../sql/connections/early-connection.js'
 import { noteRelease } from '../../../sql/connections/repeated-set-up.js'
 import type { PostgresNodeSpec } from '../../config.js'
 import { clientsOf } from '../../driver/client-fields.js'
-import { allowExit, type Connection, type Driver, destroy } from '../../driver/driver.js'
+import { allowExit, type Connection, type Driver, destroy, untilDestroyed } from '../../driver/driver.js'
 import { connectTimedOut } from '../../driver/driver-errors.js'
 import { nextIdleClient, stopIdleTimers, takeIdleClient } from '../../driver/idle-clients.js'
 import { LOGIN_TIMEOUT_MS, limitLogins } from '../../driver/limit-logins.js'
@@ -393,10 +393,11 @@ export class Connections {
     }
 
     // Even after `end()`, the socket of an idle client waits for the server to close it, and would keep the process alive.
-    if (this.#ownsPool) this.#clock.setTimer(cut, withinMs)
+    const timer = this.#ownsPool ? this.#clock.setTimer(cut, withinMs) : undefined
 
     const ended = await settleWithin(this.#clock, withinMs, () => this.#end())
     if ('cause' in ended && this.#ownsPool) cut()
+    void Promise.all(clients.map(untilDestroyed)).then(() => timer?.cancel())
   }
 
   async #end(): Promise<void> {
