@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        script: ['test:nightly', proof]
+        script: ['test:nightly', proof, 'fuzz -- --seconds 900']
     # As in ci.yml: many tests need PgBouncer and HAProxy. That workflow covers the oldest supported Node.
     container:
       image: node:24-bookworm
