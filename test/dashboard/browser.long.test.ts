@@ -2,12 +2,14 @@
 import type { Browser, BrowserContextOptions, Page } from 'playwright-core'
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { publish } from '../../src/core/events/events.js'
+import { systemClock } from '../../src/core/support/clock.js'
 import type { Tidemark } from '../../src/engines/postgres/index.js'
 import { errorBudget } from '../../src/observe/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { CompiledCli } from '../cli/compiled-cli.js'
 import { openWaiting, until } from '../support/database.js'
 import { killPrimary } from '../support/promotion.js'
+import { whilePaused } from '../support/replicas.js'
 import { chromiumMissing, launch, type Served, serve } from './served-dashboard.js'
 
 const HOSTILE = '<img src=x onerror="document.title=\'owned\'"><script>document.title="owned"</script>'
@@ -132,6 +134,29 @@ describe.skipIf(chromiumMissing !== undefined)(`in Chromium${title}`, () => {
     for (let i = 0; i < 75; i++) await own.session().query('SELECT id FROM notes /* tidemark: replica */')
     for (let i = 0; i < 25; i++) await own.pool.query('SELECT id FROM notes')
     await expect.poll(lead, { timeout: 30_000 }).toMatch(expected)
+    expect(await lead()).not.toContain('notes')
+    expect([await overflow(), wrong]).toEqual([0, []])
+  })
+
+  test('says when lag has kept most reads on the primary for minutes, and what helps', async () => {
+    let skippedMs = 0
+    const clock = { ...systemClock, now: () => systemClock.now() + skippedMs }
+    const own = await openWaiting(cluster, { name: 'lagging', guarantee: 'latest', clock, idleAfterMs: 3_600_000 })
+    const shown = await serve(cli, own)
+    onTestFinished(() => shown.stop().then(() => own.close()))
+    await open({ viewport: { width: 390, height: 844 } })
+    await page.goto(shown.url)
+    const lead = () => page.locator('main > section:visible').first().innerText()
+
+    await whilePaused(cluster, async () => {
+      await own.pool.query('CREATE TABLE unreplayed ()')
+      await until(async () => {
+        for (let i = 0; i < 50; i++) await own.pool.query('SELECT id FROM notes')
+        skippedMs += 30_000
+        return own.lowOffload() !== undefined
+      }, 'the notice')
+      await expect.poll(lead).toMatch(/underused: the primary has served \d+%.*no replica had yet.*choose a mode/s)
+    })
     expect(await lead()).not.toContain('notes')
     expect([await overflow(), wrong]).toEqual([0, []])
   })
