@@ -25,7 +25,7 @@ export type {
 export { NoPrimaryError, OutcomeUnknownError } from './core/execution/errors.js'
 export type { NodeLease, ReadScope } from './core/execution/execution-context.js'
 export type { LogPart, LogRecord } from './core/execution/log-part.js'
-export type { Node, NodeConfig, QuickKind } from './core/node/node.js'
+export type { Node, NodeConfig } from './core/node/node.js'
 export { lineageIn, writesOf } from './core/position/executed.js'
 export {
   ClockDriftError,

@@ -69,7 +69,7 @@ async function mostOpen(orm: ReplicatedOrm, request: (work: Work) => Promise<unk
   return most
 }
 
-const sizesOf = (db: AttachedDatabase) => db.partsForAdapter().core.nodes.map(({ node }) => node.connectionsFor(undefined))
+const sizesOf = (db: AttachedDatabase) => db.partsForAdapter().core.nodes.map(({ node }) => node.connectionsFor())
 
 describeEachEngine("an ORM's read pool", servers => {
   describe.each([

@@ -220,5 +220,5 @@ function pgPool(connectionString: string): pg.Pool {
 }
 
 function checkedOutOf(db: Tidemark): number {
-  return db.core.cluster.nodes.reduce((sum, node) => sum + node.connectionsFor(undefined)! - node.freeConnections()!, 0)
+  return db.core.cluster.nodes.reduce((sum, node) => sum + node.connectionsFor()! - node.freeConnections()!, 0)
 }

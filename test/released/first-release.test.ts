@@ -1,8 +1,7 @@
 /** What programs of the first release use, through the package's entry points. */
 import { expect, onTestFinished, test } from 'vitest'
 import { checkBounds, HybridLogicalClock, unpackStamp } from '../../src/engine.js'
-import { sendWrite } from '../../src/engines/simulated/statements.js'
-import { pinned, primary, type Rung, replica } from '../../src/index.js'
+import { pinned, primary, replica } from '../../src/index.js'
 import { SimulatedCluster, type SimulatedDatabaseConfig, Simulation, simulatedDatabase } from '../../src/testing/index.js'
 import { SECRET } from '../core/fixtures.js'
 import { passTime } from '../engines/simulated-world.js'
@@ -32,20 +31,6 @@ test.each([
   expect(await during(() => db.eventual.read(['photo']))).toMatchObject([{ value: null }])
 })
 
-test("an engine's reroutes count in the outcome of a read on the primary", async () => {
-  const { db, during } = await open()
-  const { executor, cluster } = db.core
-  const session = db.session()
-  await during(() =>
-    executor.write(session, { isRead: true, reroutes: 2 }, (lease, node, plan) =>
-      sendWrite({ lease, target: executor.context.nodes.get(node)!, signal: undefined }, [['k', 'v']], false, plan),
-    ),
-  )
-  expect(session.lastOutcome).toMatchObject({ fallback: 'needs-primary', reroutes: 2 })
-  cluster.learnAncestry(cluster.lineage!, [], true)
-  expect([cluster.ancestryComplete, cluster.logs]).toEqual([true, undefined])
-})
-
 test('the hybrid logical clock gives growing stamps at the wall clock', () => {
   const clock = new Simulation(1).clock('app')
   const stamps = new HybridLogicalClock({ clock, persist: () => {} })
@@ -66,12 +51,4 @@ test('onWarning gets the warnings, beside a logger', async () => {
   const { db } = await open({ logger, onWarning: message => heard.push(`onWarning: ${message}`) })
   db.core.warn('a problem')
   expect(heard).toEqual(['onWarning: a problem', 'logger: a problem'])
-})
-
-test("an application's rung finds the replicas by node.follows", async () => {
-  const own: Rung = { name: 'own', fenced: false, step: ({ cluster }) => cluster.nodes.find(node => node.follows) }
-  const { db, during } = await open({ ladder: [own] })
-  const session = db.session()
-  await during(() => session.read(['photo']))
-  expect(session.lastOutcome).toMatchObject({ node: 'r', rung: 'own' })
 })

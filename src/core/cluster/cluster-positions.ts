@@ -98,9 +98,6 @@ export class ClusterPositions extends NodeList {
     return this.ancestry?.complete ?? false
   }
 
-  /** @deprecated Always `undefined`: only a cluster without a primary had several logs. */
-  declare readonly logs: undefined
-
   /**
    * Adds older timelines that the primary's `timeline` descends from, and where it branched off from each one.
    * Changes nothing if the primary writes another timeline by now.

@@ -55,7 +55,7 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
   /** Returns a free connection to the primary, if there is one now. */
   take(share?: Share): NodeLease<L> | undefined {
     const node = this.#context.cluster.primary
-    const lease = node && this.#context.nodes.get(node)?.take(undefined, share)
+    const lease = node && this.#context.nodes.get(node)?.take(share)
     if (node === undefined || lease === undefined) return undefined
 
     if (this.#writesHere(lease, node) && this.#announceTimeline(lease) === undefined) return { lease, node }

@@ -40,7 +40,7 @@ export class QuorumConnections<L extends Lease, N extends EngineNode<L> = Engine
   }
 
   take(pool: EngineNode<L>): L | undefined {
-    return pool.take(undefined, this.#share)
+    return pool.take(this.#share)
   }
 
   /** Waits for a connection. Rejects with the pool's error, or with {@link StillQueued}. */

@@ -2,7 +2,7 @@
 
 import type { Outcome } from '../events/outcome.js'
 import type { Share } from '../fairness/pool-shares.js'
-import type { Node, QuickKind } from '../node/node.js'
+import type { Node } from '../node/node.js'
 import type { StatementKey } from '../node/read-times.js'
 import type { Ladder } from '../routing/ladder.js'
 import type { Requester } from '../routing/walk.js'
@@ -24,8 +24,6 @@ export interface RouteOptions {
    * sends the statement must do that.
    */
   readonly signal?: AbortSignal | undefined
-  /** @deprecated Has no effect: each read has a connection to itself. */
-  readonly quick?: QuickKind | undefined
   /**
    * For the option `latestByTable`: returns the only tables that the read may show, by the names of `Engine.readLog`. It is
    * called after the log was read, because the log may reveal a schema change. Default: any table.

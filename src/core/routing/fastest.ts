@@ -105,6 +105,6 @@ function waitIfSooner(situation: Situation, other: Node | undefined): Step {
  */
 function expectedAnswerMs(node: Node, { cluster, fallbacksInFlight }: Situation): number {
   const { inFlight, latencyMs, weight } = node
-  const hasFreeConnection = node === cluster.primary && inFlight < (node.connectionsFor(undefined) ?? 0)
+  const hasFreeConnection = node === cluster.primary && inFlight < (node.connectionsFor() ?? 0)
   return latencyMs * (1 + (hasFreeConnection ? fallbacksInFlight : inFlight) / weight)
 }

@@ -29,7 +29,7 @@ import type { ReadRequest } from './walk.js'
 /** Without a pool size, as in the proxy, the primary counts as full at this many requests in progress. */
 const SLOTS_WITHOUT_POOL = 32
 
-const poolSizeOf = (primary: Node) => primary.connectionsFor(undefined) || SLOTS_WITHOUT_POOL
+const poolSizeOf = (primary: Node) => primary.connectionsFor() || SLOTS_WITHOUT_POOL
 const maxMovedTo = (primary: Node) => Math.max(1, Math.floor(poolSizeOf(primary) / 2))
 
 /** Counts the moved reads and transactions on the primary. The count limits which requests may leave; no read waits for it. */

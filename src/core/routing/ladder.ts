@@ -35,7 +35,7 @@
 
 import type { Cluster } from '../cluster/cluster.js'
 import type { Target } from '../cluster/target.js'
-import type { Node, QuickKind } from '../node/node.js'
+import type { Node } from '../node/node.js'
 import type { Position } from '../position/position.js'
 import type { TidemarkError } from '../support/errors.js'
 import type { Fence } from './fence.js'
@@ -102,8 +102,6 @@ export interface Situation {
   readonly writeQuorum: number
   /** The user's own value from the session cache, if it is new enough for the fence. */
   readonly cached: CacheEntry | undefined
-  /** @deprecated Never set: each read has a connection to itself. */
-  readonly quick?: QuickKind | undefined
   /** The replica that the read's session or client stays with. Another one may cost a position query and a wait. */
   readonly preferred?: Node | undefined
   /** A number that changes from read to read. It spreads reads over nodes that are otherwise equal. */

@@ -2,7 +2,7 @@
 
 import type { Ladder } from '../routing/ladder.js'
 import type { WritePolicy } from '../routing/write-policy.js'
-import { ANYTHING, CALLBACK, FLAG, GUARANTEE, LADDER, WRITE_POLICY } from '../support/kinds.js'
+import { ANYTHING, FLAG, GUARANTEE, LADDER, WRITE_POLICY } from '../support/kinds.js'
 import type { Kinds } from '../support/options.js'
 import type { Guarantee } from '../token/history.js'
 import type { RequestFacts } from './request-needs.js'
@@ -25,8 +25,6 @@ export interface SessionOptions {
    * each session counts as a separate client.
    */
   readonly address?: string | (() => string | undefined) | undefined
-  /** @internal @deprecated Has no effect. */
-  readonly device?: (() => string) | undefined
   /** Which writes this session's reads must see. Default: the database's `guarantee`. */
   readonly guarantee?: Guarantee | undefined
   /** The routing strategy for this session's reads. Default: the database's `ladder`. */
@@ -60,7 +58,6 @@ export const SESSION_OPTIONS: Kinds<SessionOptions> = {
     expected: 'an address as a string, or a function that returns one',
     fits: value => typeof value === 'string' || typeof value === 'function',
   },
-  device: CALLBACK,
   guarantee: GUARANTEE,
   ladder: LADDER,
   writePolicy: WRITE_POLICY,

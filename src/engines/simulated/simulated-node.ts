@@ -65,7 +65,7 @@ export class SimulatedNode implements EngineNode<SimulatedLease> {
     return this.#pool.take()
   }
 
-  acquired(_quick?: unknown, signal?: AbortSignal, caller?: Caller, leftMs?: number): Promise<SimulatedLease> {
+  acquired(_share?: unknown, signal?: AbortSignal, caller?: Caller, leftMs?: number): Promise<SimulatedLease> {
     return this.#pool.turns.acquire({ signal, caller, leftMs })
   }
 
