@@ -72,7 +72,6 @@ async function* measure({ open, pidFile, watch }, cluster, writer, rounds) {
   await cpuMsPerSecond([])
   const ofWriter = await cpuMsPerSecond([])
   const config = {
-    guarantee: 'read-your-writes',
     primary: cluster.url('primary'),
     replicas: [cluster.url('replica-1')],
     secret: 'a secret for benchmarks only',

@@ -27,12 +27,11 @@ const client = createClient({ socket: { host: '127.0.0.1', port: redisPort }, di
 await client.connect()
 
 const db = await tidemark({
-  guarantee: 'read-your-writes',
+  guarantee: guarantee ?? 'read-your-writes',
   nodes: urls,
   secret: 'the secret that both processes of the benchmark share',
   store: redisTokenStore({ client }),
   logger: { warn() {} },
-  ...(guarantee && { guarantee }),
 })
 const app = express().use(readYourWrites(db))
 

@@ -1,5 +1,5 @@
 /**
- * Runs Unleash in one mode. Only `adopt`, `attachTo` and `openTwoPools` are what a user of Tidemark writes.
+ * Runs Unleash in one mode. Only `attachDefault`, `adopt`, `attachTo` and `openTwoPools` are what a user of Tidemark writes.
  *
  * This folder is copied next to the installed packages, so the application may import no file outside it.
  */
@@ -8,14 +8,31 @@ import type { Express } from 'express'
 import type { Knex } from 'knex'
 import pg from 'pg'
 import type { Tidemark } from 'tidemark/postgres'
-import type { AppConfig, Command } from './modes.js'
-import { ATTACH_OPTIONS, isRead, MIDDLEWARE_OPTIONS, poolSizeOf, readCountsOf, startUnleash } from './start-unleash.js'
+import { type AppConfig, type Command, DEFAULT } from './modes.js'
+import {
+  ATTACH_OPTIONS,
+  defaultGuaranteeOf,
+  isRead,
+  MIDDLEWARE_OPTIONS,
+  poolSizeOf,
+  readCountsOf,
+  startUnleash,
+} from './start-unleash.js'
 
 const config: AppConfig = JSON.parse(process.argv[2]!)
 /** The idle timeout is Unleash's default. */
 const POOL = { max: poolSizeOf(config.mode), idleTimeoutMillis: 30_000 }
 const uncheckedReads = { total: 0, onReplica: 0 }
 let adopted: Promise<Tidemark> | undefined
+
+async function attachDefault(knex: Knex): Promise<Tidemark> {
+  const { attach } = await import('tidemark/knex')
+  return attach<Tidemark>(knex, {
+    replicas: [config.replica],
+    ...(config.isDryRun && { useReplicas: false }),
+    ...defaultGuaranteeOf(config.baseline),
+  })
+}
 
 function adopt(app: Express, opening: Promise<Tidemark>): void {
   adopted = opening
@@ -92,6 +109,7 @@ function splitUnchecked(knex: Knex): void {
 
 function beforeRoutes(app: Express, knex: Knex): void {
   const { mode } = config
+  if (mode === DEFAULT) adopted = attachDefault(knex)
   if (mode === 'commit wait' || mode.startsWith('sessions')) adopt(app, attachTo(knex))
   if (mode.startsWith('two pools')) adopt(app, openTwoPools(knex))
   if (mode === 'a replica, unchecked') splitUnchecked(knex)

@@ -9,6 +9,8 @@ import { queryOnce, type Servers } from './servers.js'
 export interface DeploymentOptions {
   readonly mode: Mode
   readonly build: Build
+  /** The version of the build given with `--baseline`. Absent for this checkout. */
+  readonly baseline?: string | undefined
   readonly isDryRun?: boolean
   readonly migrates?: boolean
 }
@@ -32,13 +34,13 @@ interface Service {
 /** Starts the processes, runs `work`, and ends them. */
 export async function withDeployment<T>(
   servers: Servers,
-  { mode, build, isDryRun = false, migrates = false }: DeploymentOptions,
+  { mode, build, baseline, isDryRun = false, migrates = false }: DeploymentOptions,
   work: (deployment: Deployment) => Promise<T>,
 ): Promise<T> {
   const proxy = mode === 'proxy, commit wait' ? await startProxy(servers, build, isDryRun) : undefined
   const redis = needsRedis(mode) ? await startRedis() : undefined
   const urls = { primary: (proxy ?? servers.primary).url, replica: servers.replica.url, redis: redis?.url }
-  const config: AppConfig = { mode, isDryRun, migrates, ...urls }
+  const config: AppConfig = { mode, baseline, isDryRun, migrates, ...urls }
   const app = new Program(build.node, [build.app, JSON.stringify(config)])
 
   try {

@@ -3,14 +3,17 @@ import * as Plot from '@observablehq/plot'
 import { percent } from '../markdown.mjs'
 import { lagOf } from '../relief/tables.mjs'
 import { BLUE, GREY, RED, svg } from '../svg.mjs'
-import { type Mode, UNCHECKED } from './modes.js'
-import { currentRows, LAGS_MS, PHASES, type Phase, type Result, type Row } from './result.js'
+import { DEFAULT, type Mode, UNCHECKED } from './modes.js'
+import { currentRows, LAGS_MS, type Result, type Row } from './result.js'
 
 const TITLE = "The primary's CPU under Unleash. The dashed line is its CPU without a replica."
+/** The tables also have the lowest lag. */
+const PHASES = ['low', 'spike'] as const
+type Phase = (typeof PHASES)[number]
 const PANELS: Record<Phase, string> = { low: `With ${lagOf(LAGS_MS.low)}`, spike: `In a spike, with ${lagOf(LAGS_MS.spike)}` }
 const HEIGHTS = { frame: 66, bar: 34 }
 /** In the order of the bars: the control, and then the default mode first. The tables have the other rows. */
-const SHOWN_MODES: readonly Mode[] = [UNCHECKED, 'sessions', 'two pools', 'commit wait']
+const SHOWN_MODES: readonly Mode[] = [UNCHECKED, DEFAULT, 'sessions', 'two pools', 'commit wait']
 
 const isTidemark = (mode: Mode) => mode !== UNCHECKED
 const nameOf = (mode: Mode) => (isTidemark(mode) ? `Tidemark: ${mode}` : mode)

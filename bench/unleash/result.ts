@@ -2,9 +2,9 @@
 import { median, spread } from '../measure.mjs'
 import { type Mode, PLAIN } from './modes.js'
 
-export const LAGS_MS = { low: 10, spike: 2_000 }
+export const LAGS_MS = { minimal: 1, low: 10, spike: 2_000 }
 export type Phase = keyof typeof LAGS_MS
-export const PHASES: readonly Phase[] = ['low', 'spike']
+export const PHASES: readonly Phase[] = ['minimal', 'low', 'spike']
 
 /** Numbers of requests. */
 export type Sizes = Readonly<Record<Phase | 'warmUp' | 'settle', number>>
@@ -15,6 +15,8 @@ export interface Sample {
   readonly appCpu: number
   readonly proxyCpu: number
   readonly yardstickMs: number
+  /** The machine's utilisation, from 0 to 1, including other programs. */
+  readonly busy: number
   readonly replicaShare: number
   readonly checked: number
   readonly missed: number

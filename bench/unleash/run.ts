@@ -15,8 +15,8 @@ import { tables } from './tables.js'
 import { type Stage, takeTurn } from './turn.js'
 
 const RATE = 40
-const FULL: Sizes = { warmUp: 1_200, settle: 200, low: 600, spike: 400 }
-const QUICK: Sizes = { warmUp: 100, settle: 0, low: 100, spike: 100 }
+const FULL: Sizes = { warmUp: 1_200, settle: 200, minimal: 600, low: 600, spike: 400 }
+const QUICK: Sizes = { warmUp: 100, settle: 0, minimal: 100, low: 100, spike: 100 }
 
 export async function run(options: Options): Promise<Report> {
   const { quick, progress, rate = RATE } = options

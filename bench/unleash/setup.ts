@@ -7,7 +7,6 @@ import { machine, postgresOf } from '../machine.mjs'
 import type { DeploymentOptions } from './deployment.js'
 import { type Build, installBuild, installUnleash, nodeForUnleash, packCheckout, UNLEASH_VERSION } from './install.js'
 import { type Mode, UNCHECKED } from './modes.js'
-import type { Turn } from './result.js'
 import type { Servers } from './servers.js'
 
 export interface Options {
@@ -26,7 +25,7 @@ export interface Report {
   readonly table: string
 }
 
-export type Variant = DeploymentOptions & Pick<Turn, 'baseline'>
+export type Variant = DeploymentOptions
 
 /** Installs Unleash, this checkout, and the build given with `--baseline`. */
 export function installBuilds({ baseline, keep, progress }: Options): { build: Build; other: Build | undefined } {

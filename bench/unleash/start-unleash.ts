@@ -20,6 +20,10 @@ export const ATTACH_OPTIONS = {
 }
 export const MIDDLEWARE_OPTIONS = { user: (req: Request & { user?: { id?: number } }) => req.user?.id }
 
+/** The default's row names no guarantee, except on a baseline, because releases up to 0.14.0 have another default. */
+export const defaultGuaranteeOf = (baseline: string | undefined): { guarantee?: 'latest' } =>
+  baseline === undefined ? {} : { guarantee: 'latest' }
+
 interface UnleashOptions {
   readonly url: string
   readonly pool?: Knex.PoolConfig

@@ -5,7 +5,7 @@ import { currentRows, LAGS_MS, labelOf, PHASES, type Phase, type Result, type Ro
 
 type Column = readonly [title: string, cell: (row: Row) => string]
 
-const COLUMNS: readonly Column[] = [
+export const COLUMNS: readonly Column[] = [
   ["Primary's CPU", ({ primary }) => `${withRange((share: number) => count(share * 100), primary.median, primary)} %`],
   ['Uncorrected, ms/s', row => count(row.primaryCpu)],
   ['Replica reads', row => percent(row.replicaShare)],
@@ -14,7 +14,7 @@ const COLUMNS: readonly Column[] = [
 ]
 
 const sessionsIn = (result: Result, phase: Phase) => currentRows(result, phase).find(({ mode }) => mode === 'sessions')!
-const roundsOf = (rounds: number) => (rounds === 1 ? 'one round' : `${rounds} rounds`)
+export const roundsOf = (rounds: number) => (rounds === 1 ? 'one round' : `${rounds} rounds`)
 
 function tableOf(phase: Phase, rows: readonly Row[]): string {
   return table(
@@ -32,9 +32,11 @@ export function savingRange(result: Result): string {
 
 /** One table per lag, and the size of the run. */
 export function tables({ turns, unleash, rate, rounds, sizes }: Result): string {
+  // A stored result of 0.14.0 lacks the lowest lag.
+  const phases = PHASES.filter(phase => phase in sizes)
   const method = [
     `Unleash ${unleash} at ${rate} requests per second, in ${roundsOf(rounds)}.`,
     `A turn warms up with ${count(sizes.warmUp)} requests, and measures ${count(sizes.low)} at low lag and ${count(sizes.spike)} in the spike.`,
   ]
-  return [...PHASES.map(phase => tableOf(phase, rowsOf(turns, phase))), method.join('\n')].join('\n\n')
+  return [...phases.map(phase => tableOf(phase, rowsOf(turns, phase))), method.join('\n')].join('\n\n')
 }

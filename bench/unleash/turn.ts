@@ -1,6 +1,7 @@
-/** One mode's turn: new processes, a warmup, and a measurement at low lag and in a lag spike. */
+/** One mode's turn: new processes, a warmup, and a measurement at each lag. */
 import { round } from '../measure.mjs'
 import { cpuUsOf, watchAllChildren } from '../proxy/processes.mjs'
+import { watchBusy } from '../saturation.mjs'
 import { type Deployment, type DeploymentOptions, withDeployment } from './deployment.js'
 import { Load } from './load.js'
 import { Mix } from './mix.js'
@@ -9,7 +10,7 @@ import { LAGS_MS, type Phase, type Sample, type Sizes } from './result.js'
 import { PATIENTLY, queryOnce, REPLICA, type Servers } from './servers.js'
 import { withYardstick } from './yardstick.js'
 
-const SEEDS = { warmUp: 1, settle: 2, low: 3, spike: 4 }
+const SEEDS = { warmUp: 1, settle: 2, low: 3, spike: 4, minimal: 5 }
 const FLAG_STATES = "select feature_name, enabled from feature_environments where environment = 'production'"
 
 export interface Stage {
@@ -47,14 +48,15 @@ export function takeTurn(stage: Stage, options: DeploymentOptions): Promise<Reco
     await new Load(mix, stage.sizes.warmUp, SEEDS.warmUp).flatOut()
     await deployment.flush()
 
+    const minimal = await measurePhase(stage, deployment, mix, 'minimal')
     const low = await measurePhase(stage, deployment, mix, 'low')
-    await stage.servers.cluster.lag(REPLICA, LAGS_MS.spike)
-    return { low, spike: await measurePhase(stage, deployment, mix, 'spike') }
+    return { minimal, low, spike: await measurePhase(stage, deployment, mix, 'spike') }
   })
 }
 
 /** Missed writes and errors also count while the load settles, because a spike's onset is the likeliest time for them. */
 async function measurePhase({ servers, sizes, rate }: Stage, deployment: Deployment, mix: Mix, phase: Phase): Promise<Sample> {
+  await servers.cluster.lag(REPLICA, LAGS_MS[phase])
   const settling = await new Load(mix, sizes.settle, SEEDS.settle).atRate(rate)
 
   const load = new Load(mix, sizes[phase], SEEDS[phase])
@@ -81,11 +83,13 @@ function watchCpu({ primary }: Servers, { appPid, proxyPid }: Deployment, second
   const proxyUs = () => (proxyPid === undefined ? 0 : cpuUsOf(proxyPid))
   const before = { appUs: cpuUsOf(appPid), proxyUs: proxyUs() }
   const primaryUs = watchAllChildren(primary.postmasterPid)
+  const busy = watchBusy(proxyPid)
 
   const msPerSecond = (us: number) => round(us / 1_000 / seconds, 1)
   return () => ({
     primaryCpu: msPerSecond(primaryUs()),
     appCpu: msPerSecond(cpuUsOf(appPid) - before.appUs),
     proxyCpu: msPerSecond(proxyUs() - before.proxyUs),
+    busy: busy(),
   })
 }

@@ -49,7 +49,7 @@ test("each variant pays only for its own polling, also where a baseline's row is
   expect(tables(result)).toMatch(/sessions \(0\.7\.0\) +\| +1\.56 \|/)
 })
 
-test("the README's sentence has the default mode's saving and price, and admits a missed write", () => {
+test("the README's sentence has the saving and the price of sessions, and admits a missed write", () => {
   const sessions = series('sessions', [750], { alone: { ...ALONE, primaryMs: 3.2 } })
   const sentence = (last: Series) => savingSentence(resultOf(series(PLAIN, [600]), series('commit wait', [900]), last))
 

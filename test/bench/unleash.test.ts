@@ -1,15 +1,17 @@
 /** The arithmetic behind the chart of `unleash` and the README's sentence. The benchmarks themselves do not run in the tests. */
 import { expect, test } from 'vitest'
+import { defaultSentence, defaultTable } from '../../bench/unleash/default-summary.js'
 import type { Build } from '../../bench/unleash/install.js'
-import { type Mode, PLAIN, TWO_POOLS_MODES, UNCHECKED } from '../../bench/unleash/modes.js'
+import { DEFAULT, type Mode, PLAIN, TWO_POOLS_MODES, UNCHECKED } from '../../bench/unleash/modes.js'
 import { image, picture } from '../../bench/unleash/picture.js'
 import { type Result, rowsOf, type Sample, type Turn } from '../../bench/unleash/result.js'
 import { variantsOf } from '../../bench/unleash/setup.js'
+import { tables } from '../../bench/unleash/tables.js'
 
-const CPU = { primaryCpu: 200, appCpu: 300, proxyCpu: 0, yardstickMs: 2 }
+const CPU = { primaryCpu: 200, appCpu: 300, proxyCpu: 0, yardstickMs: 2, busy: 0.4 }
 const USUAL: Sample = { ...CPU, replicaShare: 0, checked: 40, missed: 0, errors: [] }
 
-const turn = (mode: Mode, low: Partial<Sample> = {}): Turn => ({ mode, low: { ...USUAL, ...low }, spike: USUAL })
+const turn = (mode: Mode, low: Partial<Sample> = {}): Turn => ({ mode, minimal: USUAL, low: { ...USUAL, ...low }, spike: USUAL })
 
 test("CPU is corrected for the machine's speed", () => {
   const atHalfSpeed = turn('proxy, commit wait', { primaryCpu: 100, yardstickMs: 4 })
@@ -27,11 +29,30 @@ test('a missed write in any round counts, and only for its own build', () => {
 
 test("the chart has the control and the library's modes, with the default first, and its alternative text has their figures", () => {
   const modes = [turn('two pools', { primaryCpu: 60 }), turn('two pools, Redis store'), turn('sessions', { primaryCpu: 80 })]
-  const result = { turns: [turn(PLAIN), turn(UNCHECKED), ...modes] } as unknown as Result
+  const result = { turns: [turn(PLAIN), turn(UNCHECKED), ...modes, turn(DEFAULT)] } as unknown as Result
 
   const labels = picture(result).match(/(?<=>)(Tidemark: |a replica|always)[^<]*/g)
-  expect(labels).toEqual([UNCHECKED, 'Tidemark: sessions', 'Tidemark: two pools'])
-  expect(image(result, 'chart.svg')).toContain('lag: sessions 40 %, two pools 30 %.')
+  expect(labels).toEqual([UNCHECKED, `Tidemark: ${DEFAULT}`, 'Tidemark: sessions', 'Tidemark: two pools'])
+  expect(image(result, 'chart.svg')).toContain('lag: default, latest 100 %, sessions 40 %, two pools 30 %.')
+})
+
+test("the default's summaries have its figure at each lag, the noise, and a missed write", () => {
+  const own = { ...turn(DEFAULT, { primaryCpu: 100 }), minimal: { ...USUAL, primaryCpu: 60, busy: 0.9 } }
+  const plain = [turn(PLAIN, { primaryCpu: 180 }), turn(PLAIN, { primaryCpu: 220 })]
+  const resultOf = (...turns: Turn[]) => ({ rounds: 1, turns: [...plain, ...turns] }) as unknown as Result
+
+  expect(defaultSentence(resultOf(own))).toMatch(/30 % at 1 ms lag, and 50 % at 10 ms lag.* 100 % at 2 s lag\.$/)
+  expect(defaultSentence(resultOf({ ...own, spike: { ...USUAL, missed: 2 } }))).toMatch(/missed 2 of their own writes\.$/)
+  expect(defaultTable(resultOf(own))).toMatch(/10 ms lag +\| +50 % .*one round.* 90 % to 110 %.* 40 % to 90 % busy/s)
+  expect(() => defaultSentence(resultOf(turn('sessions')))).toThrow('--only default')
+})
+
+test('a result has a table for each lag that it measured', () => {
+  const lagsOf = (sizes: object) =>
+    tables({ sizes, rounds: 1, turns: [turn(PLAIN)] } as unknown as Result).match(/(?<=With ).*? lag/g)
+
+  expect(lagsOf({ minimal: 600, low: 600, spike: 400 })).toEqual(['1 ms lag', '10 ms lag', '2 s lag'])
+  expect(lagsOf({ low: 600, spike: 400 })).toEqual(['10 ms lag', '2 s lag'])
 })
 
 test('a baseline runs the rows of the two pools only if it has them', () => {

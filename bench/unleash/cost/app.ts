@@ -6,9 +6,17 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { Express, RequestHandler } from 'express'
 import knex, { type Knex } from 'knex'
 import type { Tidemark } from 'tidemark/postgres'
-import { OWN_TOKEN, PLAIN, type ReadCounts } from '../modes.js'
+import { DEFAULT, OWN_TOKEN, PLAIN, type ReadCounts } from '../modes.js'
 import type { Variant } from '../setup.js'
-import { ATTACH_OPTIONS, isRead, MIDDLEWARE_OPTIONS, poolSizeOf, readCountsOf, startUnleash } from '../start-unleash.js'
+import {
+  ATTACH_OPTIONS,
+  defaultGuaranteeOf,
+  isRead,
+  MIDDLEWARE_OPTIONS,
+  poolSizeOf,
+  readCountsOf,
+  startUnleash,
+} from '../start-unleash.js'
 import { OwnToken } from './own-token.js'
 import type { AppConfig, Command } from './protocol.js'
 
@@ -37,7 +45,7 @@ const REST_TIMEOUT_MS = 90_000
 
 const config: AppConfig = JSON.parse(process.argv[2]!)
 
-async function openPath({ mode, build }: Variant): Promise<Path> {
+async function openPath({ mode, build, baseline }: Variant): Promise<Path> {
   // Apart from the pool, these are the settings of Unleash's own Knex.
   const pool = { min: 0, max: poolSizeOf(mode), idleTimeoutMillis: IDLE_TIMEOUT_MS }
   const open = (connection: string) => knex({ client: 'pg', connection, pool, searchPath: 'public', asyncStackTraces: true })
@@ -54,14 +62,19 @@ async function openPath({ mode, build }: Variant): Promise<Path> {
 
   const { resolve } = createRequire(build.app)
   const { attach }: typeof import('tidemark/knex') = await import(resolve('tidemark/knex'))
+  // Databases with the same name would share their counts.
+  const inSharedProcess = { name: `unleash-${randomBytes(4).toString('hex')}`, idleAfterMs: IDLE_AFTER_MS }
+  if (mode === DEFAULT) {
+    const db = await attach<Tidemark>(writer, { replicas: [config.replica], ...defaultGuaranteeOf(baseline), ...inSharedProcess })
+    return { writer, reader, db }
+  }
+
   const { readYourWrites }: typeof import('tidemark/express') = await import(resolve('tidemark/express'))
   const db = await attach<Tidemark>(writer, {
     ...ATTACH_OPTIONS,
     ...(reader === writer ? { replicas: [config.replica] } : { readers: [reader] }),
     ...(mode === 'commit wait' ? { guarantee: 'commit-wait' } : { guarantee: 'read-your-writes', secret }),
-    // Databases with the same name would share their counts.
-    name: `unleash-${randomBytes(4).toString('hex')}`,
-    idleAfterMs: IDLE_AFTER_MS,
+    ...inSharedProcess,
   })
   return { writer, reader, db, middleware: readYourWrites(db, MIDDLEWARE_OPTIONS) }
 }

@@ -5,7 +5,7 @@
  * share one warm process, and take short turns in it.
  */
 import { UNLEASH_VERSION } from '../install.js'
-import { type Mode, OWN_TOKEN, PLAIN } from '../modes.js'
+import { DEFAULT, type Mode, OWN_TOKEN, PLAIN } from '../modes.js'
 import { prepare } from '../prepare.js'
 import { withServers } from '../servers.js'
 import { installBuilds, machineOf, type Options, type Report, type Variant, variantsOf } from '../setup.js'
@@ -18,7 +18,7 @@ import { takeRounds, warmUp } from './turns.js'
 
 type Entrant = Variant & RowName
 
-const MODES: readonly Mode[] = ['two pools', 'sessions', 'commit wait']
+const MODES: readonly Mode[] = [DEFAULT, 'two pools', 'sessions', 'commit wait']
 const RATE = 40
 
 const FULL: Sizes = {

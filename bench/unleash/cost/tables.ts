@@ -44,7 +44,7 @@ const ALONE: readonly Column[] = [
   MEMORY,
 ]
 
-/** The README's sentence: what the default mode saves the primary, and what it adds to the main thread, in the same run. */
+/** The README's sentence: what sessions save the primary, and what they add to the main thread, in the same run. */
 export function savingSentence({ series }: Result): string {
   const sessions = series.find(each => each.mode === 'sessions' && isCurrent(each))!
   const addedShare = mainThreadOf(sessions, series, 'moderate').ratio - 1
@@ -54,7 +54,7 @@ export function savingSentence({ series }: Result): string {
   const price = `${percent(addedShare)} more CPU on the application's main thread`
   const writes = missed === 0 ? '' : `, but users missed ${missed} of their own writes`
   return [
-    `In [our benchmark](docs/performance.md#what-the-application-pays) of Unleash, an open source feature flag server, Tidemark with one replica and ${lagOf(LAGS_MS.low)}`,
+    `With tokens and ${lagOf(LAGS_MS.low)}, [a second benchmark](docs/performance.md#what-the-application-pays) of Unleash shows that Tidemark`,
     `**${saving},** at the price of ${price}${writes}.`,
   ].join('\n')
 }
