@@ -12,11 +12,9 @@ const MAX_IN_FLIGHT = 2
 const SQL = {
   postgres: {
     blocked: "SELECT pid AS id FROM pg_stat_activity WHERE wait_event_type = 'Lock'",
-    cancel: (id: unknown) => `SELECT pg_cancel_backend(${id})`,
   },
   mysql: {
     blocked: "SELECT id AS id FROM information_schema.processlist WHERE state LIKE 'Waiting for table%'",
-    cancel: (id: unknown) => `KILL QUERY ${id}`,
   },
 }
 
@@ -83,15 +81,13 @@ export function testProtection(servers: Servers): void {
     expect(await blocked()).toHaveLength(MAX_IN_FLIGHT)
   })
 
-  test('under both floods, a write waits for the running reads but not for the queued ones', async () => {
+  test('under both floods, a write waits for no read', async () => {
     const { db, flood } = await openLocked()
     await flood(plainTransaction, POOL_SIZE, POOL_SIZE)
-    await flood(singleRead, POOL_SIZE + 1)
+    await flood(singleRead, POOL_SIZE)
 
-    const write = query(db.primary.pool, insert())
-    for (const { id } of await blocked()) await servers.cluster.query('primary', sql.cancel(id))
-    await write
+    await query(db.primary.pool, insert())
 
-    await expect.poll(blocked).not.toEqual([])
+    expect(await blocked()).toHaveLength(POOL_SIZE)
   })
 }
