@@ -5,6 +5,7 @@ import { pathToFileURL } from 'node:url'
 import pg from 'pg'
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'vitest'
 import { storeDecision } from '../../src/engines/postgres/connections/internal/store-decision.js'
+import { parseStored, STORED } from '../../src/engines/postgres/server/decisions.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { until } from '../support/database.js'
 import { CompiledCli } from './compiled-cli.js'
@@ -95,28 +96,12 @@ test('a standby, or a server that does not answer, cannot be chosen', async () =
   expect(silent.stderr).toMatch(/is unreachable or rejected the connection: .*ECONNREFUSED.*Nothing has changed\./)
 })
 
-test('without the right to leave a decision for older releases, it says which one is missing', async () => {
-  await cluster.query('primary', 'REVOKE EXECUTE ON FUNCTION lo_create(oid) FROM PUBLIC')
-  await cluster.query('primary', `CREATE ROLE "the app" LOGIN PASSWORD 'sesame'`)
-  const url = new URL(cluster.url('primary'))
-  url.username = 'the app'
-  url.password = 'sesame'
-  const choose = () => cli.run(['use-primary', url.host, url.href, '--older-releases'])
-  const { code, stdout, stderr } = await choose()
-  expect([code, stdout]).toEqual([1, ''])
-  expect(stderr).not.toContain('sesame')
-  const advice = /As a superuser, run: (.*)\. Nothing has changed/.exec(stderr)?.[1]
-  await cluster.query('primary', advice!)
-  expect(await choose()).toMatchObject({ code: 0, stderr: '' })
-})
+test('a decision outranks one in a large object of an older release, and creates no object', async () => {
+  await cluster.query('primary', 'SELECT lo_create(1953065001)')
+  expect((await usePrimary('primary')).code).toBe(0)
 
-test('a decision is a large object, too, only if an older release has left one', async () => {
-  const objects = () => cluster.query('primary', 'SELECT oid FROM pg_largeobject_metadata ORDER BY oid')
-  expect((await usePrimary('primary')).code).toBe(0)
-  expect(await objects()).toEqual([])
-  await cluster.query('primary', 'SELECT lo_create(1953064001)')
-  expect((await usePrimary('primary')).code).toBe(0)
-  expect(await objects()).toEqual([{ oid: 1953064001 }, { oid: 1953066000 }])
+  const [row] = await cluster.query<{ stored: string }>('primary', `SELECT ${STORED}`)
+  expect(parseStored(row!.stored)).toMatchObject({ own: { number: 2_000 }, objects: [{ number: 1_001 }] })
 })
 
 test('URLs of another system or another database are refused', async () => {

@@ -8,12 +8,11 @@ import { nextOperatorDecision } from '../../core/failover/claim.js'
 import { systemClock } from '../../core/support/clock.js'
 import { ConfigurationError } from '../../core/support/errors.js'
 import type { PostgresNodeSpec } from '../../engines/postgres/config.js'
-import { storeDecision, type ToStore } from '../../engines/postgres/connections/internal/store-decision.js'
+import { storeDecision } from '../../engines/postgres/connections/internal/store-decision.js'
 import { type Driver, loadDriver } from '../../engines/postgres/driver/driver.js'
 import { onOwnConnection } from '../../engines/postgres/driver/own-connection.js'
 import { nodeSpecs } from '../../engines/postgres/node-specs.js'
-import { newestDecision, parseStored, STORED } from '../../engines/postgres/server/decisions.js'
-import { quoted } from '../../engines/postgres/server/grants.js'
+import { newestDecision, STORED } from '../../engines/postgres/server/decisions.js'
 import { engineOf } from '../../verify/engines/index.js'
 import { type Command, EXIT, parse } from '../command.js'
 import { describeError, UsageError, usageErrorOf } from '../errors.js'
@@ -21,7 +20,7 @@ import { printable } from '../terminal.js'
 
 const HELP = `Tells all running processes of the application which server is the primary.
 
-Usage: tidemark use-primary NAME URL… [--older-releases] [--json]
+Usage: tidemark use-primary NAME URL… [--json]
        tidemark use-primary db-2 postgres://app@db-1/app postgres://app@db-2/app
 
 NAME is the host of one of the URLs, or its host:port. Give the URLs of all servers, with the application's database.
@@ -31,10 +30,8 @@ The decision is stored on that server. Running processes follow it within second
 Processes with the 'authority' option ignore it. For those, change the primary at the authority.
 
 Options:
-      --older-releases  Also store the decision as a large object, for builds before 0.1.0, which read nothing else.
-                        This is automatic if a server already has such an object
-      --json            Print one JSON object
-  -h, --help            Show this help
+      --json  Print one JSON object
+  -h, --help  Show this help
 
 Exit codes: 0 the decision is stored, 1 it is not.`
 
@@ -49,21 +46,20 @@ interface ServerRow {
   readonly recovering: boolean
   readonly system: string
   readonly database: string
-  readonly user: string
   readonly stored: string
 }
 
 type Server = { readonly name: string } & ({ readonly answer: ServerRow } | { readonly problem: string })
 
 const INTERNAL_QUERY = `SELECT pg_is_in_recovery() AS recovering, (SELECT system_identifier::text FROM pg_control_system()) AS system,
-  current_database() AS database, current_user::text AS user, ${STORED}`
+  current_database() AS database, ${STORED}`
 
 export const usePrimaryCommand: Command = {
   name: 'use-primary',
   summary: 'Tell all running processes which server is the primary',
   help: HELP,
   async run(args, terminal) {
-    const { values, positionals } = parse(args, { json: { type: 'boolean' }, 'older-releases': { type: 'boolean' } })
+    const { values, positionals } = parse(args, { json: { type: 'boolean' } })
     const [name, ...urls] = positionals
     if (name === undefined || urls.length === 0 || URL.canParse(name)) {
       throw new UsageError('Expected the name of a server, such as db-2, and then the URLs of all servers')
@@ -79,10 +75,8 @@ export const usePrimaryCommand: Command = {
     const chosen = find(name, specs)
     const driver = await loadDriver()
     const servers = await Promise.all(specs.map(spec => queryServer(spec, driver)))
-    const { database, user } = checked(chosen.id, servers)
-    const hasObjects = servers.some(server => 'answer' in server && parseStored(server.answer.stored).objects.length > 0)
-    const asObject = hasObjects || values['older-releases'] === true
-    await leave(chosen, user, { number: decisionAfter(servers), asObject }, driver)
+    const { database } = checked(chosen.id, servers)
+    await leave(chosen, decisionAfter(servers), driver)
     const others = servers.filter(server => server.name !== chosen.id).map(stateOf)
     if (values.json === true) terminal.print(JSON.stringify({ primary: chosen.id, database, others }, null, 2))
     else terminal.print(...describe(chosen.id, database, others))
@@ -160,19 +154,15 @@ function decisionAfter(servers: readonly Server[]): number {
   return decision
 }
 
-async function leave({ id, clientConfig }: PostgresNodeSpec, user: string, decision: ToStore, driver: Driver): Promise<void> {
+async function leave({ id, clientConfig }: PostgresNodeSpec, number: number, driver: Driver): Promise<void> {
   try {
-    await onOwnConnection(driver, clientConfig, TIMEOUT_MS, systemClock, client => storeDecision(client, decision))
+    await onOwnConnection(driver, clientConfig, TIMEOUT_MS, systemClock, client => storeDecision(client, { number }))
   } catch (error) {
-    const { code, severity } = error as { code?: string; severity?: string }
+    const { severity } = error as { severity?: string }
     // The connection broke before the server answered. So the server may or may not have stored that it is the primary.
     if (severity === undefined)
       throw new Error(`${id} did not respond (${describeError(error)}). Run this command again`, { cause: error })
-    const advice =
-      code === '42501' && decision.asObject
-        ? `. As a superuser, run: GRANT EXECUTE ON FUNCTION lo_create(oid) TO ${quoted(user)}`
-        : ''
-    throw refusal(`${id} could not store the decision: ${describeError(error)}${advice}`, error)
+    throw refusal(`${id} could not store the decision: ${describeError(error)}`, error)
   }
 }
 

@@ -79,23 +79,26 @@ test('the role that has decided can be dropped, and the decision stays with the 
 
 test("the application's large objects are no decisions, and stay", async () => {
   await as('app', client => client.query(`SELECT lo_from_bytea(${DECISION + 1}, 'a photo')`))
-  expect(await as('app', client => tidyDecisions(client, () => false))).toBe(false)
+  await as('app', tidyDecisions)
+  expect(await objects()).toEqual([DECISION + 1])
   await sql('DELETE FROM pg_db_role_setting')
   await as('app', client => client.query(`SELECT count(lo_create(${DECISION} + n)) FROM generate_series(2, 2000) n`))
-  expect(await as('app', client => tidyDecisions(client, () => false))).toBe(false)
+  await as('app', tidyDecisions)
   expect([await stored(), (await objects()).length]).toEqual([{ number: 0, renumberedIds: [] }, 2_000])
 })
 
-test("an older release's decision becomes readable at once, and goes when every server follows the primary", async () => {
-  await as('app', client => client.query(`SELECT lo_create(${DECISION + 3})`))
-  await cluster.stop('replica-1')
+test("an older release's large objects are copied into a note, and removed", async () => {
+  await as('app', client => client.query(`SELECT lo_create(${DECISION + 3}), lo_create(${RENUMBERING_2_001})`))
   await using _db = await openAs('app')
-  await until(() => hasNote('app'), 'the decision is copied')
-  expect(await objects()).toEqual([DECISION + 3])
-  await as('backup', client => client.query(`SELECT lo_get(${DECISION + 3})`))
-  await cluster.start('replica-1')
-  await until(async () => (await objects()).length === 0, 'the object is removed')
-  expect(await stored()).toEqual({ number: 3, renumberedIds: [] })
+
+  await until(async () => (await objects()).length === 0, 'the objects are removed')
+  expect(await stored()).toEqual({ number: 3, renumberedIds: [2.001] })
+})
+
+test("another role's large object is read, and stays", async () => {
+  await sql(`SELECT lo_create(${DECISION + 3})`)
+  await as('app', tidyDecisions)
+  expect([await hasNote('app'), await objects()]).toEqual([true, [DECISION + 3]])
 })
 
 test('after a failover a read-only role can dump the database, and no dump has the decision', async ({ skip }) => {
@@ -115,21 +118,4 @@ test('after a failover a read-only role can dump the database, and no dump has t
   }
   const dumps = [await dump('pg_dump', urlAs('backup')), await dump('pg_dumpall', cluster.url(primary))]
   for (const { stdout } of dumps) expect(stdout).not.toMatch(/tidemark-decision|lo_create/)
-})
-
-test('the new number of the present timeline stays for older releases, and they see new decisions', async () => {
-  await as('app', client => client.query(`SELECT lo_create(${DECISION + 1}), lo_create(${RENUMBERING_2_001})`))
-  const nodes = [{ name: primary, url: urlAs('app') }]
-  await using db = await openWaiting(cluster, { nodes, pollIntervalMs: 50 })
-  await until(async () => (await objects()).length === 1, 'the decision is removed')
-  expect([await objects(), await stored()]).toEqual([[RENUMBERING_2_001], { number: 1, renumberedIds: [2.001] }])
-  await db.close()
-
-  await cluster.start('primary')
-  await using both = await openAs('app')
-  await until(() => both.status().every(({ role }) => role === 'primary'), 'both servers take writes')
-  await both.usePrimary('primary')
-  primary = 'primary'
-  await until(async () => (await stored()).number === 1_000, 'the decision is stored')
-  expect(await objects()).toEqual([DECISION + 1_000])
 })

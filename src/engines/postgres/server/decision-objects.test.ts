@@ -1,10 +1,9 @@
 import { expect, test } from 'vitest'
-import { decisionObjects, oidsFor } from './decision-objects.js'
+import { decisionObjects } from './decision-objects.js'
 
 test('the objects of older releases are understood', () => {
   const oids = [1_953_064_001, 1_953_064_003, 1_953_075_000, 1_954_100_021]
   expect(decisionObjects(oids).map(({ number, epoch }) => number ?? epoch)).toEqual([1, 3, 11_000, 2.001])
-  expect(oidsFor(3, 2.001)).toEqual([oids[1], oids[3]])
 })
 
 test.each([

@@ -1,9 +1,9 @@
 /**
- * The form in which older releases store a decision on the primary: an empty large object, whose number says which
- * decision it is. These releases read no other form.
+ * The form in which older releases stored a decision on the primary: an empty large object, whose number says which
+ * decision it is.
  *
  * Such an object does harm. A backup by a role that may not read it fails, its owner cannot be dropped, and a dump
- * carries it into other clusters. So `decision-keeper.ts` removes the objects as soon as older releases can do without.
+ * carries it into other clusters. So `decision-keeper.ts` copies the decision into a note, and removes the object.
  */
 
 /** Decision 3 is the object `DECISIONS + 3`. */
@@ -47,12 +47,4 @@ export function decisionObjects(oids: readonly number[]): readonly DecisionObjec
     return timeline > 1 && fraction > 0 ? [{ oid, epoch: Number(`${timeline}.00${fraction}`) }] : []
   })
   return objects.length === oids.length ? objects : []
-}
-
-/** The numbers of the objects for a decision, as far as this form can express it. */
-export function oidsFor(number: number, timelineId = 0): readonly number[] {
-  const fraction = Math.round((timelineId % 1) * 1_000)
-  const oids = number > 0 && number <= MAX_DECISION ? [DECISIONS + number] : []
-  const fits = timelineId < MAX_TIMELINE && fraction > 0 && fraction < MAX_FRACTION
-  return fits ? [...oids, RENUMBERINGS + Math.floor(timelineId) * MAX_FRACTION + fraction] : oids
 }

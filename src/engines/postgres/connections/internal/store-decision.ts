@@ -2,7 +2,6 @@
 import type pg from 'pg'
 import type { Decision } from '../../../../core/cluster/cluster.js'
 import { OWN_TYPES } from '../../driver/driver.js'
-import { type DecisionObject, oidsFor } from '../../server/decision-objects.js'
 import { type Decided, decidedBy, includes, joined, NOTE, parseStored, STORED, type Stored } from '../../server/decisions.js'
 
 /** After a failover there may be no standby to wait for. `LOCAL`: no setting reaches the next client of a pooler. */
@@ -12,52 +11,25 @@ const OWN_SETTINGS = 'ALTER ROLE SESSION_USER IN DATABASE template0'
 const CONCURRENT = new Set(['23505', 'XX000', '42704'])
 const ATTEMPTS = 5
 
-export interface ToStore extends Omit<Decision, 'node'> {
-  /** Whether to store the decision in the form of older releases, too. */
-  readonly asObject?: boolean
-}
-
 /** Stores a decision on the client's server. Rejects with the server's error; then nothing has changed. */
-export function storeDecision(client: pg.Client, decision: ToStore): Promise<void> {
-  return inTransaction(client, async () => {
-    for (const oid of decision.asObject ? oidsFor(decision.number, decision.epoch) : []) {
-      const { rowCount } = await client.query(
-        `SELECT lo_create(${oid}) WHERE NOT EXISTS (SELECT FROM pg_largeobject_metadata WHERE oid = ${oid})`,
-      )
-      if (rowCount === 1) await letBackupsRead(client, oid)
-    }
-    await raiseNote(client, decidedBy(decision))
-  })
+export function storeDecision(client: pg.Client, decision: Omit<Decision, 'node'>): Promise<void> {
+  return inTransaction(client, () => raiseNote(client, decidedBy(decision)))
 }
 
 /**
  * Copies all that a server has stored into the note of the client's user. So a decision outlives the role that made it.
- * Then removes the objects of older releases for which `isNeeded` is false, and lets backups read the others. Touches
- * only objects that are empty, and that the user has the owner's rights to. Resolves to whether it has removed one.
+ * The same transaction removes the large objects of older releases, if they are empty and the user has the owner's rights.
  */
-export function tidyDecisions(client: pg.Client, isNeeded: (object: DecisionObject) => boolean): Promise<boolean> {
+export function tidyDecisions(client: pg.Client): Promise<void> {
   return inTransaction(client, async () => {
     const { all, objects } = await readStored(client)
-    const { rows } = await client.query<{ oid: string; is_private: boolean }>({
-      text: `SELECT oid::text, lomacl IS NULL AS is_private FROM pg_largeobject_metadata
-             WHERE oid = ANY ('{${objects.map(({ oid }) => oid)}}')
-               AND CASE WHEN pg_has_role(lomowner, 'USAGE') THEN lo_get(oid, 0, 1) = '' END`,
-      types: OWN_TYPES,
-    })
-    let hasRemoved = false
-    for (const { oid, is_private } of rows) {
-      if (!isNeeded(objects.find(object => object.oid === Number(oid))!)) {
-        await client.query(`SELECT lo_unlink(${oid})`)
-        hasRemoved = true
-      } else if (is_private) await letBackupsRead(client, Number(oid))
-    }
+    await client.query(
+      `SELECT lo_unlink(oid) FROM pg_largeobject_metadata
+       WHERE oid = ANY ('{${objects.map(({ oid }) => oid)}}')
+         AND CASE WHEN pg_has_role(lomowner, 'USAGE') THEN lo_get(oid, 0, 1) = '' END`,
+    )
     await raiseNote(client, all)
-    return hasRemoved
   })
-}
-
-function letBackupsRead(client: pg.Client, oid: number): Promise<unknown> {
-  return client.query(`GRANT SELECT ON LARGE OBJECT ${oid} TO PUBLIC`)
 }
 
 /**
