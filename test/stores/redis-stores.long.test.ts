@@ -272,32 +272,19 @@ describe.skipIf(redisMissing !== undefined)(`on a real server${redisMissing === 
     expect(await admin.keys('*')).toEqual([])
   })
 
-  test('with an older ioredis, the store shares positions with processes that apply keyPrefix, and with those that do not', async () => {
-    const current = new Redis(server.url, { keyPrefix: 'app:' })
-    const older = Object.assign(current.duplicate(), { call: callAsInIoredis58 })
-    for (const client of [current, older]) keep({ close: () => client.disconnect() })
-
-    for (const client of [current, admin]) {
-      const prefix = newPrefix()
-      const store = redisTokenStore({ client: older, prefix, timeoutMs: 10_000 })
-      const other = redisTokenStore({ client, prefix, timeoutMs: 10_000 })
-
-      await store.raise('ann', A1)
-      expect(await other.get('ann')).toEqual(A1)
-      await other.raise('ann', A9)
-      expect(await store.get('ann')).toEqual(A9)
-
-      await client.del(`{${prefix}}user:${userKey('ann')}`)
-      expect(await store.get('ann')).toBeUndefined()
-    }
-  })
-
-  test('with a current ioredis, no key lacks the keyPrefix', async () => {
-    const client = new Redis(server.url, { keyPrefix: 'app:' })
+  test.each([
+    ['a current ioredis', {}],
+    ['ioredis 5.8', { call: callAsInIoredis58 }],
+  ])('with %s, every key of both stores has the keyPrefix', async (_, overrides) => {
+    const client = Object.assign(new Redis(server.url, { keyPrefix: 'app:' }), overrides)
     keep({ close: () => client.disconnect() })
-    const prefix = newPrefix()
-    await redisTokenStore({ client, prefix, timeoutMs: 10_000 }).raise('ann', A1)
-    expect(await admin.keys(`{${prefix}}*`)).toEqual([])
+    const options = { client, prefix: newPrefix(), timeoutMs: 10_000 }
+
+    await redisTokenStore(options).raise('ann', A1)
+    await redisCacheStore(options).compareAndSet('page', undefined, 'value', 600_000)
+
+    const keys = await admin.keys(`*${options.prefix}*`)
+    expect(keys.map(key => key.slice(0, 4))).toEqual(['app:', 'app:', 'app:'])
   })
 
   test('forgotten entries leave no data behind', async () => {

@@ -3,7 +3,6 @@
 import { type CacheStore, wholeTtl } from '../../core/cache/cache-store.js'
 import { TEXT } from '../../core/support/kinds.js'
 import { checkOptions } from '../../core/support/options.js'
-import { unprefixedClient } from './ioredis-prefix.js'
 import { CLIENT_OPTIONS, DEFAULT_TIMEOUT_MS, type RedisClientOptions, script, scriptRunner } from './redis-client.js'
 
 export interface RedisCacheStoreOptions extends RedisClientOptions {
@@ -37,8 +36,7 @@ return 1
 export function redisCacheStore(options: RedisCacheStoreOptions): CacheStore {
   checkOptions('redisCacheStore()', options, { ...CLIENT_OPTIONS, prefix: TEXT }, 'client')
   const { client, prefix = 'tidemark:cache:', timeoutMs = DEFAULT_TIMEOUT_MS } = options
-  // The keys stay where processes of release 0.5.0 invalidate them.
-  const run = scriptRunner(unprefixedClient(client) ?? client, timeoutMs)
+  const run = scriptRunner(client, timeoutMs)
   return {
     async get(key) {
       const value = await run(GET, [prefix + key], [])

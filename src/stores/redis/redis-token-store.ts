@@ -5,7 +5,6 @@ import { userKey } from '../../core/session/user-key.js'
 import { DEFAULT_RETAIN_MS, type TokenStore } from '../../core/store/token-store.js'
 import { number } from '../../core/support/kinds.js'
 import { checkOptions, type Kinds } from '../../core/support/options.js'
-import { unprefixedClient } from './ioredis-prefix.js'
 import { CLIENT_OPTIONS, DEFAULT_TIMEOUT_MS, type RedisClientOptions, type RunScript, scriptRunner } from './redis-client.js'
 import { CHECK, DROP, FIELD, GET, OLDEST, RAISE, RANGE, SWEEP } from './token-scripts.js'
 
@@ -67,32 +66,10 @@ const MIN_TTL_MS = 3_600_000
 export function redisTokenStore(options: RedisTokenStoreOptions): TokenStore {
   checkOptions('redisTokenStore()', options, OPTIONS, 'client')
   const { client, timeoutMs = DEFAULT_TIMEOUT_MS } = options
-
-  const store = storeOn(scriptRunner(client, timeoutMs), options)
-  const unprefixed = unprefixedClient(client)
-  return unprefixed === undefined ? store : inBoth(store, storeOn(scriptRunner(unprefixed, timeoutMs), options))
+  return storeOn(scriptRunner(client, timeoutMs), options)
 }
 
-type RedisStore = Required<Omit<TokenStore, 'incomplete'>>
-
-/**
- * Keeps positions under two sets of keys, because other processes may use either one (`ioredis-prefix.ts`). A user is known
- * only if both sets have a position, since the missing one may have been the newer one.
- */
-function inBoth(first: RedisStore, second: RedisStore): RedisStore {
-  const onBoth = async (call: (store: RedisStore) => Promise<void>) => void (await Promise.all([call(first), call(second)]))
-  return {
-    raise: (user, position, settled) => onBoth(store => store.raise(user, position, settled)),
-    expire: applied => onBoth(store => store.expire(applied)),
-    check: () => onBoth(store => store.check()),
-    async get(user) {
-      const [one, other] = await Promise.all([first.get(user), second.get(user)])
-      return one && other?.join(one)
-    },
-  }
-}
-
-function storeOn(run: RunScript, options: RedisTokenStoreOptions): RedisStore {
+function storeOn(run: RunScript, options: RedisTokenStoreOptions): TokenStore {
   const { prefix = 'tidemark:', maxUsers = 1_000_000, retainMs = DEFAULT_RETAIN_MS } = options
   const ttl = String(Math.min(Math.max(Math.ceil(retainMs), MIN_TTL_MS), Number.MAX_SAFE_INTEGER))
   const touched = `{${prefix}}touched`
