@@ -49,7 +49,7 @@ export function copyPages(project: string, destination: string): void {
       writeFileSync(copy, followLinks(file, folderPage(project, file)))
     } else {
       const text = readFileSync(join(project, file), 'utf8')
-      writeFileSync(copy, file.endsWith('.md') ? followLinks(file, manualPage(text)) : sourcePage(file, text))
+      writeFileSync(copy, file.endsWith('.md') ? followLinks(file, text) : sourcePage(file, text))
     }
   }
 }
@@ -61,11 +61,6 @@ function linkedFile(project: string, page: string, target: string): string {
 
   const readme = posix.join(file, 'README.md')
   return existsSync(join(project, readme)) ? readme : file
-}
-
-/** A page that only forwards an old address stays out of the search. */
-function manualPage(text: string): string {
-  return text.startsWith('# Moved\n') ? `${UNLISTED}\n${text}` : text
 }
 
 function folderPage(project: string, folder: string): string {
