@@ -16,7 +16,6 @@ test('a quorum fails as soon as too few nodes are left, and releases every conne
   let released = 0
   const lease: Lease = { incarnation: 'life 1', writes: undefined, release: () => void released++ }
   const nodeOf = (node: Node) => ({
-    take: () => lease,
     cut() {},
     locate: () =>
       node === slow
@@ -25,7 +24,7 @@ test('a quorum fails as soon as too few nodes are left, and releases every conne
   })
   const nodes = new Map(cluster.nodes.map(node => [node, nodeOf(node) as unknown as EngineNode<Lease>]))
   const step = { kind: 'gather' as const, candidates: [slow!, ...broken], size: 2, timeoutMs: A_LONG_TIME_MS }
-  const connections = { acquire: async () => lease, poll() {}, isOnlyQueued: () => false }
+  const connections = { take: () => lease, acquire: async () => lease, poll() {}, isOnlyQueued: () => false }
   const gathered = gatherFreshest(step as never, NO_FENCE, { cluster, nodes, clock: systemClock, connections }, undefined)
   await expect(gathered).rejects.toBeInstanceOf(Reroute)
   expect(released).toBe(2)

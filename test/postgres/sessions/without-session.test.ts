@@ -99,7 +99,9 @@ test("with 'error' it is refused, and db.background says that it is meant", asyn
 
 test("with 'error' a migration may still define a temporary function", async () => {
   const { db } = await open({ writesWithoutSession: 'error' })
-  const { command } = await db.pool.query("create function pg_temp.one() returns int language sql as 'select 1'")
+  const client = await db.pool.connect()
+  const created = client.query("create function pg_temp.one() returns int language sql as 'select 1'")
+  const { command } = await created.finally(() => client.release())
   expect(command).toBe('CREATE')
 })
 
