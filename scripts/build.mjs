@@ -28,8 +28,6 @@ if (!(process.argv.includes('--if-changed') && existsSync(STAMP) && readFileSync
   run('node_modules/typescript/bin/tsc', '-p', 'tsconfig.build.json')
   run('scripts/embed-files.mjs')
   run('scripts/bundle.mjs')
-  // Scripts of users call the command by this path, too.
-  writeFileSync('dist/cli/main.js', "#!/usr/bin/env node\nimport '../bundle/cli.js'\n")
   writeFileSync(STAMP, sources)
 }
 

@@ -60,7 +60,6 @@ export type {
 } from './core/transaction/transaction-steps.js'
 export type { Sent } from './core/write/sent.js'
 export type { SendWrite, WriteOptions, WritePlan } from './core/write/writes.js'
-export { checkBounds } from './deprecated.js'
 
 /**
  * Says for whom a statement runs: a session, no session on any replica (`eventual`), or no session on the `primary`. The

@@ -45,4 +45,3 @@ export { ConfigurationError, MissingPeerError, TidemarkError } from './core/supp
 export { type ConsistencyToken, TokenCodec, type TokenCodecOptions } from './core/token/codec.js'
 export type { Guarantee, History } from './core/token/history.js'
 export { readLayout, TokenRejectedError, type TokenRejection } from './core/token/layout.js'
-export { type PinnedOptions, pinned } from './deprecated.js'

@@ -80,14 +80,13 @@ const MAY_USE: Record<string, { readonly layers: readonly string[]; readonly pac
   'engines/sql': { layers: ['core'], packages: [] },
   'engines/mysql': { layers: ['core', 'engines/sql'], packages: ['mysql2', 'lru-cache'] },
   'engines/postgres': { layers: ['core', 'engines/sql'], packages: ['pg', 'libpg-query', 'lru-cache'] },
-  'engines/simulated': { layers: ['core'], packages: [] },
   http: { layers: ['core'], packages: ['on-headers', '@opentelemetry/api'] },
   orm: { layers: ['core', 'engines/sql', 'engines/postgres', 'engines/mysql'], packages: [] },
   stores: { layers: ['core'], packages: [] },
   observe: { layers: ['core'], packages: ['prom-client', '@opentelemetry/api'] },
   dashboard: { layers: ['core'], packages: [] },
   proxy: { layers: ['core', 'engines/sql', 'engines/postgres'], packages: ['lru-cache'] },
-  testing: { layers: ['core', 'engines/simulated'], packages: ['pg', 'mysql2'] },
+  testing: { layers: ['core'], packages: ['pg', 'mysql2'] },
   // A run puts all of it to work, as an application and its users would.
   verify: { layers: ['core', 'engines/sql', 'engines/postgres', 'engines/mysql', 'http', 'proxy', 'testing'], packages: [] },
 }
@@ -224,7 +223,9 @@ test('the stores know their clients by shape only', () => {
 })
 
 test('nothing is imported in a circle, not even types', () => {
-  const simulator = sourcesIn(join(ROOT, 'proof', 'sim')).map(file => `../proof/sim/${file}`)
+  const simulator = ['sim', 'simulated'].flatMap(folder =>
+    sourcesIn(join(ROOT, 'proof', folder)).map(file => `../proof/${folder}/${file}`),
+  )
   const graph = new Map<string, string[]>()
   for (const { file, target } of [...imports, ...simulator.flatMap(importsIn)]) {
     if (isFile(target)) graph.set(file, [...(graph.get(file) ?? []), target])

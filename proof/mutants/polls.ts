@@ -3,10 +3,7 @@ import { mutantsOf, type SourceMutant } from './mutant.js'
 
 const choice = (name: string) => ['src/core/failover/standing-choice.test.ts', name] as const
 const newFact = (fact: string) => choice(`a new ${fact} causes an election`)
-const NODES = [
-  'src/engines/simulated/simulated-database.test.ts',
-  'the list of nodes is replaced when a node leaves or joins',
-] as const
+const NODES = ['proof/simulated/simulated-database.test.ts', 'the list of nodes is replaced when a node leaves or joins'] as const
 
 export const POLL_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/core/failover/standing-choice.ts', [

@@ -1,7 +1,7 @@
 /** Each excuse with its controls. The real checker finds the violations. */
 import { describe, expect, test } from 'vitest'
-import type { Server } from '../../src/engines/simulated/server.js'
 import { checkHistory } from '../../src/testing/history/check-history.js'
+import type { Server } from '../simulated/server.js'
 import { grantOf, isExcused } from './excuses.js'
 import type { Assumption } from './fault-model.js'
 import { checkOperations, Violations } from './own-rules.js'

@@ -1,7 +1,7 @@
 /** Reduced schedules of seeds that have failed. They are stored, so they stay the same when worlds are drawn differently. */
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import type { NumberedServer } from '../../src/engines/simulated/numbered-server.js'
+import type { NumberedServer } from '../simulated/numbered-server.js'
 import { playSchedule } from './play-schedule.js'
 import { playRegions } from './regions/play-regions.js'
 import { ReusedNumbers } from './reused-numbers.js'

@@ -2,7 +2,7 @@
  * Applies faults to the simulated cluster, and repairs them. Faults may overlap. So each repair changes only what is still in the
  * state in which its fault left it.
  */
-import type { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
+import type { SimulatedCluster } from '../simulated/cluster.js'
 import { changeMembers, unlist } from './membership.js'
 import { unseenFailover } from './quorum-outage.js'
 import { isNumbered } from './reused-numbers.js'

@@ -1,7 +1,7 @@
 /** The final reads. After all repairs, every device reads a last time, and replicas must be able to serve. */
 import { hasAll } from '../../src/core/gtid/replica-gtids.js'
-import type { PositionRow } from '../../src/engines/simulated/protocol.js'
-import type { Server } from '../../src/engines/simulated/server.js'
+import type { PositionRow } from '../simulated/protocol.js'
+import type { Server } from '../simulated/server.js'
 import { FINAL_ROUNDS } from './final-rounds.js'
 import { logOpenChange, readSessionless } from './outsiders.js'
 import { OWN_RULES } from './own-rules.js'

@@ -1,6 +1,6 @@
 /** Writes with commit wait, each followed at once by a read of any router, and the rule for what their errors tell of. */
 import { COMMITTED } from '../../src/core/routing/write-policy.js'
-import type { SimulatedDatabase } from '../../src/engines/simulated/simulated-database.js'
+import type { SimulatedDatabase } from '../simulated/simulated-database.js'
 import { abortAfter, writtenOf } from './actions.js'
 import { type Facts, mayMiss } from './excuses.js'
 import { applyFault } from './faults.js'

@@ -1,8 +1,8 @@
 /** Clients without a session: writers that use no router, like `psql`, and readers with the guarantee `latest`. */
 import { TidemarkError } from '../../src/core/support/errors.js'
-import type { Connection } from '../../src/engines/simulated/connection.js'
-import type { Server } from '../../src/engines/simulated/server.js'
-import type { Row } from '../../src/engines/simulated/statements.js'
+import type { Connection } from '../simulated/connection.js'
+import type { Server } from '../simulated/server.js'
+import type { Row } from '../simulated/statements.js'
 import { LONGEST_MS, noteOutcome, valuesOf, writtenOf } from './actions.js'
 import type { Noted } from './recorder.js'
 import type { OutsideWriteStep, SessionlessReadStep } from './schedule.js'

@@ -1,4 +1,4 @@
-import { Random as Generator } from '../../src/engines/simulated/random.js'
+import { Random as Generator } from '../simulated/random.js'
 
 /** The random generator for schedules, with the distributions that they need. */
 export class Random extends Generator {

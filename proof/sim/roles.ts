@@ -1,6 +1,6 @@
 /** Restores the roles of the simulated servers: one primary, and standbys that follow it. An operator would do the same. */
-import type { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
-import type { Server } from '../../src/engines/simulated/server.js'
+import type { SimulatedCluster } from '../simulated/cluster.js'
+import type { Server } from '../simulated/server.js'
 import { isNumbered } from './reused-numbers.js'
 import type { SimWorld } from './sim-world.js'
 

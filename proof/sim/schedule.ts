@@ -5,7 +5,7 @@
 
 import type { PresetName } from '../../src/core/routing/presets.js'
 import type { Guarantee } from '../../src/core/token/history.js'
-import type { NumberingOptions } from '../../src/engines/simulated/numbered-server.js'
+import type { NumberingOptions } from '../simulated/numbered-server.js'
 
 export interface Schedule {
   readonly seed: number

@@ -1,8 +1,8 @@
 /** Writes that are shared with other users, their readers, and the two rules for those. */
 import { keyOfObject } from '../../src/core/store/shared-writes.js'
 import { TidemarkError } from '../../src/core/support/errors.js'
-import type { SimulatedDatabase } from '../../src/engines/simulated/simulated-database.js'
-import type { SimulatedSession } from '../../src/engines/simulated/simulated-session.js'
+import type { SimulatedDatabase } from '../simulated/simulated-database.js'
+import type { SimulatedSession } from '../simulated/simulated-session.js'
 import { LONGEST_MS, noteOutcome, valuesOf, writtenOf } from './actions.js'
 import { type Facts, mayMiss } from './excuses.js'
 import { beginOutside } from './outsiders.js'

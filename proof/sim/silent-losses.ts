@@ -1,5 +1,5 @@
-import type { Server } from '../../src/engines/simulated/server.js'
-import type { Version } from '../../src/engines/simulated/wal.js'
+import type { Server } from '../simulated/server.js'
+import type { Version } from '../simulated/wal.js'
 
 /**
  * Lost asynchronous commits that Tidemark cannot detect. The server acknowledged the commit before it was on disk, crashed, and

@@ -2,16 +2,13 @@
  * The public testing kit:
  *
  * - a real PostgreSQL, MySQL or MariaDB cluster with faults on command: replicas that lag, servers that stop, a network that fails,
- * - a simulated cluster in virtual time, which needs no server,
  * - a checker for recorded histories (what clients requested, what they got, and when),
  * - the tests that every engine has to pass. An engine connects Tidemark to one kind of database.
  */
 
-export * from '../engines/simulated/index.js'
 export type { Cluster } from './cluster.js'
 export type { AddReplicaOptions, PromoteOptions, TimeoutOption, UrlOptions } from './cluster-options.js'
 export type { ServerUser } from './copy-tree.js'
-export type { ServerCluster } from './deprecated.js'
 export type { ContractCase } from './engine-contract/contract-case.js'
 export { ENGINE_CONTRACT, missingFor, runCase } from './engine-contract/engine-contract.js'
 export type {

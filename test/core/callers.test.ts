@@ -1,11 +1,11 @@
 /** One caller's reads never go backwards. The primary is `a`, and the replicas are `b` and `c`. */
 import { expect, test, vi } from 'vitest'
+import { SimulatedCluster } from '../../proof/simulated/cluster.js'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../proof/simulated/simulated-database.js'
+import type { ReadOptions, SimulatedSession } from '../../proof/simulated/simulated-session.js'
 import { primary } from '../../src/core/routing/primary.js'
 import { singleReplica } from '../../src/core/routing/single-replica.js'
 import { COMMITTED } from '../../src/core/routing/write-policy.js'
-import { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
-import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../src/engines/simulated/simulated-database.js'
-import type { ReadOptions, SimulatedSession } from '../../src/engines/simulated/simulated-session.js'
 import { simulatedWorld } from '../engines/simulated-world.js'
 
 const ON_PRIMARY = { ladder: [primary()] }

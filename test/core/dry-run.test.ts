@@ -1,7 +1,7 @@
 /** When a dry run logs its result, on virtual time. */
 import { expect, onTestFinished, test, vi } from 'vitest'
-import { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
-import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../src/engines/simulated/simulated-database.js'
+import { SimulatedCluster } from '../../proof/simulated/cluster.js'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../proof/simulated/simulated-database.js'
 import { simulatedWorld } from '../engines/simulated-world.js'
 
 const MINUTE_MS = 60_000

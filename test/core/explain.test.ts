@@ -1,9 +1,9 @@
 /** `explain()` must name the server that a session with the same token reads from. */
 import { describe, expect, test } from 'vitest'
+import { SimulatedCluster } from '../../proof/simulated/cluster.js'
+import { simulatedDatabase } from '../../proof/simulated/simulated-database.js'
 import { notReady } from '../../src/core/routing/degrade.js'
 import { replica } from '../../src/core/routing/replica.js'
-import { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
-import { simulatedDatabase } from '../../src/engines/simulated/simulated-database.js'
 import { redirectToken } from '../../src/http/response/redirect-token.js'
 import { twoRegions } from '../engines/simulated-regions.js'
 import { simulatedWorld } from '../engines/simulated-world.js'

@@ -1,12 +1,12 @@
 /** The option `failoverWaitMs`, on the virtual clock. The primary is `a`. */
 import { getEventListeners, setMaxListeners } from 'node:events'
 import { describe, expect, test, vi } from 'vitest'
+import { SimulatedCluster } from '../../proof/simulated/cluster.js'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../proof/simulated/simulated-database.js'
 import { MAX_FAILOVER_WAITERS } from '../../src/core/execution/failover-wait.js'
 import { primary } from '../../src/core/routing/primary.js'
 import { replica } from '../../src/core/routing/replica.js'
 import { asWrite } from '../../src/core/write/writes.js'
-import { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
-import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../src/engines/simulated/simulated-database.js'
 import { simulatedWorld } from '../engines/simulated-world.js'
 
 const WAIT_MS = 10_000

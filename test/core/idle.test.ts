@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
+import { SimulatedCluster } from '../../proof/simulated/cluster.js'
+import { simulatedDatabase } from '../../proof/simulated/simulated-database.js'
 import type { Authority } from '../../src/core/cluster/authority.js'
-import { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
-import { simulatedDatabase } from '../../src/engines/simulated/simulated-database.js'
 import { simulatedWorld } from '../engines/simulated-world.js'
 
 /** A process whose first poll is its last one. The primary is `a`. */

@@ -1,12 +1,12 @@
 /** In-sync replicas on virtual time. The primary is `a`, and the replicas are `b` and `c`. */
 import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { SimulatedCluster } from '../../proof/simulated/cluster.js'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../proof/simulated/simulated-database.js'
+import { SimulatedNode } from '../../proof/simulated/simulated-node.js'
 import { LEASE_MS } from '../../src/core/commit-wait/entry.js'
 import { ReplicaChoice } from '../../src/core/commit-wait/replica-choice.js'
 import { primary } from '../../src/core/routing/primary.js'
 import { replica } from '../../src/core/routing/replica.js'
-import { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
-import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../src/engines/simulated/simulated-database.js'
-import { SimulatedNode } from '../../src/engines/simulated/simulated-node.js'
 import { simulatedRegions } from '../engines/simulated-regions.js'
 import { simulatedWorld } from '../engines/simulated-world.js'
 

@@ -1,6 +1,6 @@
 /** A process with the guarantee `latest` beside another program that commits steadily, on virtual time. */
-import { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
-import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../src/engines/simulated/simulated-database.js'
+import { SimulatedCluster } from '../../proof/simulated/cluster.js'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../proof/simulated/simulated-database.js'
 import { simulatedWorld } from '../engines/simulated-world.js'
 
 interface Traffic {

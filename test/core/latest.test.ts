@@ -1,4 +1,6 @@
 import { describe, expect, test, vi } from 'vitest'
+import { SimulatedCluster } from '../../proof/simulated/cluster.js'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../proof/simulated/simulated-database.js'
 import { notReady, stale } from '../../src/core/routing/degrade.js'
 import { fastest } from '../../src/core/routing/fastest.js'
 import { PRESETS } from '../../src/core/routing/presets.js'
@@ -6,8 +8,6 @@ import { primary } from '../../src/core/routing/primary.js'
 import { replica } from '../../src/core/routing/replica.js'
 import { sticky } from '../../src/core/routing/sticky.js'
 import { COMMITTED } from '../../src/core/routing/write-policy.js'
-import { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
-import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../src/engines/simulated/simulated-database.js'
 import { simulatedWorld } from '../engines/simulated-world.js'
 
 /** A reader with the guarantee `latest`, and a writer in another process. The primary is `a`. */

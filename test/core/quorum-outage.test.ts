@@ -1,11 +1,11 @@
 /** Quorum reads while the primary is down. `core/read/quorum-position.ts` has the argument. */
 import { describe, expect, test } from 'vitest'
+import { SimulatedCluster } from '../../proof/simulated/cluster.js'
+import { simulatedDatabase } from '../../proof/simulated/simulated-database.js'
+import type { SimulatedSession } from '../../proof/simulated/simulated-session.js'
 import { quorum } from '../../src/core/routing/quorum.js'
 import { replica } from '../../src/core/routing/replica.js'
 import { COMMITTED } from '../../src/core/routing/write-policy.js'
-import { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
-import { simulatedDatabase } from '../../src/engines/simulated/simulated-database.js'
-import type { SimulatedSession } from '../../src/engines/simulated/simulated-session.js'
 import { readInHalves, simulatedWorld } from '../engines/simulated-world.js'
 
 const IDLE_MS = 30_000

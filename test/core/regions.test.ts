@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
+import type { SimulatedSession } from '../../proof/simulated/simulated-session.js'
 import { memoryCacheStore } from '../../src/core/cache/cache-store.js'
 import { fencedCache } from '../../src/core/cache/fenced-cache.js'
 import { memoryTokenStore } from '../../src/core/store/token-store.js'
-import type { SimulatedSession } from '../../src/engines/simulated/simulated-session.js'
 import { simulatedRegions, twoRegions } from '../engines/simulated-regions.js'
 
 const ANN = { user: 'ann' }

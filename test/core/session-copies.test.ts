@@ -5,12 +5,12 @@
  * uncertainty therefore keeps a read from missing `new`. Without a primary, a floor is dropped, and uncertainty fails the read.
  */
 import { describe, expect, test } from 'vitest'
+import { SimulatedCluster } from '../../proof/simulated/cluster.js'
+import { simulatedDatabase } from '../../proof/simulated/simulated-database.js'
+import type { SimulatedSession } from '../../proof/simulated/simulated-session.js'
 import { MARK_MS } from '../../src/core/store/store-mark.js'
 import { memoryTokenStore, type TokenStore } from '../../src/core/store/token-store.js'
 import { UNCERTAIN_HISTORY } from '../../src/core/token/history.js'
-import { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
-import { simulatedDatabase } from '../../src/engines/simulated/simulated-database.js'
-import type { SimulatedSession } from '../../src/engines/simulated/simulated-session.js'
 import { redirectToken } from '../../src/http/response/redirect-token.js'
 import { simulatedWorld } from '../engines/simulated-world.js'
 

@@ -1,8 +1,9 @@
 /** Two simulated processes that share a token store. The replicas are `b` and `c`. */
+
+import { SimulatedCluster } from '../../proof/simulated/cluster.js'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../proof/simulated/simulated-database.js'
+import type { SimulatedSession } from '../../proof/simulated/simulated-session.js'
 import { memoryTokenStore, type TokenStore } from '../../src/core/store/token-store.js'
-import { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
-import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../src/engines/simulated/simulated-database.js'
-import type { SimulatedSession } from '../../src/engines/simulated/simulated-session.js'
 import { simulatedWorld } from '../engines/simulated-world.js'
 
 export const DOC = { objects: ['doc'] }

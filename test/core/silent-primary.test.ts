@@ -1,7 +1,7 @@
 /** A read that only a silent primary can serve. */
 import { expect, test } from 'vitest'
-import { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
-import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../src/engines/simulated/simulated-database.js'
+import { SimulatedCluster } from '../../proof/simulated/cluster.js'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../proof/simulated/simulated-database.js'
 import { simulatedWorld } from '../engines/simulated-world.js'
 
 async function opened(options: Partial<SimulatedDatabaseConfig>) {

@@ -1,7 +1,7 @@
 /** Server `b` was promoted, and the declared primary's address has followed it through a gateway, which then has a fault. */
 import { expect, test } from 'vitest'
-import { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
-import { simulatedDatabase } from '../../src/engines/simulated/simulated-database.js'
+import { SimulatedCluster } from '../../proof/simulated/cluster.js'
+import { simulatedDatabase } from '../../proof/simulated/simulated-database.js'
 import { simulatedWorld } from '../engines/simulated-world.js'
 
 class ClusterWithGateway extends SimulatedCluster {

@@ -1,10 +1,10 @@
 /** Reads that a promotion overtakes. They run in virtual time, because the history has a deadline. */
 import { expect, test } from 'vitest'
+import { SimulatedCluster } from '../../proof/simulated/cluster.js'
+import { simulatedDatabase } from '../../proof/simulated/simulated-database.js'
 import { primary } from '../../src/core/routing/primary.js'
 import { replica } from '../../src/core/routing/replica.js'
 import { wait } from '../../src/core/routing/wait.js'
-import { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
-import { simulatedDatabase } from '../../src/engines/simulated/simulated-database.js'
 import { simulatedWorld } from '../engines/simulated-world.js'
 
 const LOGIN_MS = 4_000

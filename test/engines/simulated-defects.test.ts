@@ -1,5 +1,9 @@
 /** What `npm run sim` has found in the core, each played by hand. */
 import { describe, expect, test } from 'vitest'
+import { SimulatedCluster } from '../../proof/simulated/cluster.js'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../proof/simulated/simulated-database.js'
+import type { SimulatedSession } from '../../proof/simulated/simulated-session.js'
+import type { Simulation } from '../../proof/simulated/simulation.js'
 import { memoryCacheStore } from '../../src/core/cache/cache-store.js'
 import { fencedCache } from '../../src/core/cache/fenced-cache.js'
 import { stale } from '../../src/core/routing/degrade.js'
@@ -8,10 +12,6 @@ import { primary } from '../../src/core/routing/primary.js'
 import { quorum } from '../../src/core/routing/quorum.js'
 import { replica } from '../../src/core/routing/replica.js'
 import { sessionCache } from '../../src/core/routing/session-cache.js'
-import { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
-import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../src/engines/simulated/simulated-database.js'
-import type { SimulatedSession } from '../../src/engines/simulated/simulated-session.js'
-import type { Simulation } from '../../src/engines/simulated/simulation.js'
 import { simulatedWorld } from './simulated-world.js'
 
 async function opened(create: (simulation: Simulation) => SimulatedCluster, config: Partial<SimulatedDatabaseConfig> = {}) {

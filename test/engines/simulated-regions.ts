@@ -1,9 +1,9 @@
 /** For tests of simulated regions that take writes. */
-import { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
-import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../src/engines/simulated/simulated-database.js'
-import type { SimulatedSession } from '../../src/engines/simulated/simulated-session.js'
-import { Simulation } from '../../src/engines/simulated/simulation.js'
-import { Subscription } from '../../src/engines/simulated/subscription.js'
+import { SimulatedCluster } from '../../proof/simulated/cluster.js'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../proof/simulated/simulated-database.js'
+import type { SimulatedSession } from '../../proof/simulated/simulated-session.js'
+import { Simulation } from '../../proof/simulated/simulation.js'
+import { Subscription } from '../../proof/simulated/subscription.js'
 import { SECRET } from '../core/fixtures.js'
 import { passTime } from './simulated-world.js'
 

@@ -1,12 +1,13 @@
 /** The simulated engine, for the engine contract: virtual time runs by itself from the start of the cluster to its end. */
+
+import { SimulatedCluster } from '../../proof/simulated/cluster.js'
+import type { SimulatedLease } from '../../proof/simulated/connection-pool.js'
+import { simulatedEngine } from '../../proof/simulated/simulated-engine.js'
+import type { SimulatedNode, SimulatedNodeSpec } from '../../proof/simulated/simulated-node.js'
+import { readKeys, writeValues } from '../../proof/simulated/simulated-session.js'
+import { Simulation } from '../../proof/simulated/simulation.js'
 import type { Executor } from '../../src/core/database/executor.js'
 import type { Session } from '../../src/core/session/session.js'
-import { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
-import type { SimulatedLease } from '../../src/engines/simulated/connection-pool.js'
-import { simulatedEngine } from '../../src/engines/simulated/simulated-engine.js'
-import type { SimulatedNode, SimulatedNodeSpec } from '../../src/engines/simulated/simulated-node.js'
-import { readKeys, writeValues } from '../../src/engines/simulated/simulated-session.js'
-import { Simulation } from '../../src/engines/simulated/simulation.js'
 import type { ContractClient, ContractCluster, EngineUnderTest } from '../../src/testing/index.js'
 
 const FROM = 'router'

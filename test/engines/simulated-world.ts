@@ -1,10 +1,10 @@
 /** For tests of simulated servers: a world, and clients that ask its servers directly. */
-import type { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
-import type { Connection } from '../../src/engines/simulated/connection.js'
-import type { Row } from '../../src/engines/simulated/protocol.js'
-import type { SimulatedDatabase } from '../../src/engines/simulated/simulated-database.js'
-import type { SimulatedSession } from '../../src/engines/simulated/simulated-session.js'
-import { Simulation } from '../../src/engines/simulated/simulation.js'
+import type { SimulatedCluster } from '../../proof/simulated/cluster.js'
+import type { Connection } from '../../proof/simulated/connection.js'
+import type { Row } from '../../proof/simulated/protocol.js'
+import type { SimulatedDatabase } from '../../proof/simulated/simulated-database.js'
+import type { SimulatedSession } from '../../proof/simulated/simulated-session.js'
+import { Simulation } from '../../proof/simulated/simulation.js'
 
 const LONG_MS = 60_000
 

@@ -1,15 +1,15 @@
 /** What a browser gets after its token cookies have expired, on simulated servers: failovers, outages and regions. */
 import { describe, expect, test } from 'vitest'
-import { NotReadyError, notReady } from '../../src/core/routing/degrade.js'
-import { primary } from '../../src/core/routing/primary.js'
-import { replica } from '../../src/core/routing/replica.js'
-import { sticky } from '../../src/core/routing/sticky.js'
 import {
   SimulatedCluster,
   type SimulatedDatabase,
   type SimulatedSession,
   simulatedDatabase,
-} from '../../src/engines/simulated/index.js'
+} from '../../proof/simulated/index.js'
+import { NotReadyError, notReady } from '../../src/core/routing/degrade.js'
+import { primary } from '../../src/core/routing/primary.js'
+import { replica } from '../../src/core/routing/replica.js'
+import { sticky } from '../../src/core/routing/sticky.js'
 import { betweenServices } from '../../src/http/client/services.js'
 import { tokenExchange } from '../../src/http/exchange.js'
 import { twoRegions } from '../engines/simulated-regions.js'

@@ -1,7 +1,7 @@
 /** A shop on simulated servers, with one visitor. The primary is `a`, and its replica `b` lacks the order. */
-import { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
-import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../src/engines/simulated/simulated-database.js'
-import type { SimulatedSession } from '../../src/engines/simulated/simulated-session.js'
+import { SimulatedCluster } from '../../proof/simulated/cluster.js'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../proof/simulated/simulated-database.js'
+import type { SimulatedSession } from '../../proof/simulated/simulated-session.js'
 import { simulatedWorld } from '../engines/simulated-world.js'
 import { SECRET } from './fixtures.js'
 import { Visitor, type VisitorOptions } from './visitor.js'

@@ -1,7 +1,7 @@
 /** The metrics and the log while a replica is in trouble, on virtual time. */
 import { expect, test } from 'vitest'
-import { SimulatedCluster } from '../../src/engines/simulated/cluster.js'
-import { simulatedDatabase } from '../../src/engines/simulated/simulated-database.js'
+import { SimulatedCluster } from '../../proof/simulated/cluster.js'
+import { simulatedDatabase } from '../../proof/simulated/simulated-database.js'
 import { MEASURES } from '../../src/observe/measures.js'
 import { simulatedWorld } from '../engines/simulated-world.js'
 

@@ -2,9 +2,9 @@
 import { type Channel, type ChannelListener, channel } from 'node:diagnostics_channel'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect } from 'vitest'
+import { SimulatedNode } from '../../proof/simulated/simulated-node.js'
 import { Database } from '../../src/core/database/database.js'
 import type { Events } from '../../src/core/events/events.js'
-import { SimulatedNode } from '../../src/engines/simulated/simulated-node.js'
 import { until } from './until.js'
 
 const EVENTS: readonly (keyof Events)[] = [

@@ -1,8 +1,8 @@
 /** Mutants of the simulated engine: rules 1 and 2. */
 import type { Mutant } from './mutant.js'
 
-const STATEMENTS = 'src/engines/simulated/statements.js'
-const ANSWERS = 'src/engines/simulated/position-answers.js'
+const STATEMENTS = 'proof/simulated/statements.js'
+const ANSWERS = 'proof/simulated/position-answers.js'
 
 export const ENGINE_MUTANTS: readonly Mutant[] = [
   {

@@ -3,7 +3,7 @@ import type { Mutant } from './mutant.js'
 
 const QUERIES = 'src/core/latest/position-queries.js'
 const MARKS = 'src/core/latest/table-marks.js'
-const NODE = 'src/engines/simulated/simulated-node.js'
+const NODE = 'proof/simulated/simulated-node.js'
 const SNAPSHOT_CHECK = 'isSameLog && ended !== undefined && ended === known.ended'
 
 export const LATEST_MUTANTS: readonly Mutant[] = [

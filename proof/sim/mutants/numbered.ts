@@ -8,7 +8,7 @@ export const NUMBERED_MUTANTS: readonly Mutant[] = [
   {
     name: 'highest-number-is-applied',
     breaks: 'the highest number that a replica has applied counts for all smaller ones, despite a gap',
-    edits: [{ file: 'src/engines/simulated/numbered-server.js', find: 'this.#shown.unbroken', replace: 'this.#shown.highest' }],
+    edits: [{ file: 'proof/simulated/numbered-server.js', find: 'this.#shown.unbroken', replace: 'this.#shown.highest' }],
     focus: { numbered: 'gaps' },
   },
   {

@@ -2,7 +2,7 @@
 import type { Mutant } from './mutant.js'
 
 const EXECUTOR = 'src/core/database/executor.js'
-const TABLE = 'src/engines/simulated/region-table.js'
+const TABLE = 'proof/simulated/region-table.js'
 const ARRIVING = 'const arriving = session && regions?.before(session, !mayWrite);'
 const focus = { regions: true }
 

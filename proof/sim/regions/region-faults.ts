@@ -1,5 +1,5 @@
 /** Carries out faults in a world with several regions. Each fault ends by itself. */
-import type { SimulatedCluster } from '../../../src/engines/simulated/cluster.js'
+import type { SimulatedCluster } from '../../simulated/cluster.js'
 import { tidyRoles } from '../roles.js'
 import type { Region, RegionsWorld } from './regions-world.js'
 import type { RegionFault, RegionPair } from './schedule.js'

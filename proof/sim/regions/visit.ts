@@ -1,8 +1,8 @@
 /** One request of a traveller: a read or a write in some region, with the device's token. */
 import { LostWriteError, NoPrimaryError, NotArrivedError } from '../../../src/core/execution/errors.js'
-import type { SimulatedSession } from '../../../src/engines/simulated/simulated-session.js'
-import type { Row } from '../../../src/engines/simulated/statements.js'
 import type { OperationRecord, ReadValue, WrittenValue } from '../../../src/testing/history/record.js'
+import type { SimulatedSession } from '../../simulated/simulated-session.js'
+import type { Row } from '../../simulated/statements.js'
 import type { Region, RegionsWorld } from './regions-world.js'
 import type { VisitStep } from './schedule.js'
 import type { Traveller } from './traveller.js'

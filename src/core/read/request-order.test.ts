@@ -1,9 +1,9 @@
 /** What the rule costs, and when it yields, in virtual time. `test/rules/request-order` has each path on real servers. */
 import { describe, expect, test, vi } from 'vitest'
+import { SimulatedCluster } from '../../../proof/simulated/cluster.js'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../../proof/simulated/simulated-database.js'
+import type { ReadOptions, SimulatedSession } from '../../../proof/simulated/simulated-session.js'
 import { simulatedWorld } from '../../../test/engines/simulated-world.js'
-import { SimulatedCluster } from '../../engines/simulated/cluster.js'
-import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../engines/simulated/simulated-database.js'
-import type { ReadOptions, SimulatedSession } from '../../engines/simulated/simulated-session.js'
 import { notReady } from '../routing/degrade.js'
 import { fastest } from '../routing/fastest.js'
 import { primary } from '../routing/primary.js'

@@ -1,7 +1,6 @@
 /** Tests of the rungs sticky, sessionCache and primary. `ladder.test.ts` has the other rungs. */
 import { describe, expect, test } from 'vitest'
 import { answer, clusterAt, newCluster, promote, readBy, T1, T2 } from '../../../test/core/fixtures.js'
-import { pinned } from '../../deprecated.js'
 import type { Cluster } from '../cluster/cluster.js'
 import { NEAR_REPLICA } from '../cluster/target.js'
 import { WaitingRoom } from '../cluster/waiting-room.js'
@@ -253,12 +252,4 @@ describe("the deprecated option region: 'own'", () => {
     expect(take(replica({ region: 'own' }), cluster(5), at(50))).toBe('near')
     expect(take(replica({ region: 'any' }), cluster(5), at(80))).toBe('far')
   })
-})
-
-test('pinned() decides as sticky() does, under its own name', () => {
-  expect(pinned().name).toBe('pinned')
-  expect(take(pinned(), clusterAt(100, 100, 50), at(80))).toBe('p')
-  expect(take(pinned(), clusterAt(100, 80, 80), at(80))).toBe('pass')
-  expect(take(pinned({ maxShare: 0.1 }), clusterAt(100, 100, 50), at(80), { pinShare: 0.2 })).toBe('pass')
-  expect(() => pinned({ maxInFlight: 0 })).toThrow('pinned(): maxInFlight must be')
 })

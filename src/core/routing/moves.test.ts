@@ -1,9 +1,9 @@
 /** Stuck and promoted replicas, with the default limits. `test/engines/unhealthy-replicas.long.test.ts` has real servers. */
 import { describe, expect, test, vi } from 'vitest'
+import { SimulatedCluster } from '../../../proof/simulated/cluster.js'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../../proof/simulated/simulated-database.js'
+import type { ReadOptions } from '../../../proof/simulated/simulated-session.js'
 import { simulatedWorld } from '../../../test/engines/simulated-world.js'
-import { SimulatedCluster } from '../../engines/simulated/cluster.js'
-import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../engines/simulated/simulated-database.js'
-import type { ReadOptions } from '../../engines/simulated/simulated-session.js'
 import { fastest } from './fastest.js'
 import { primary } from './primary.js'
 import { replica } from './replica.js'

@@ -1,8 +1,8 @@
 /** An overloaded replica, in virtual time. `a` is the primary. Each pool has ten connections. */
 import { expect, test } from 'vitest'
+import { SimulatedCluster } from '../../../proof/simulated/cluster.js'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../../proof/simulated/simulated-database.js'
 import { readInHalves, simulatedWorld } from '../../../test/engines/simulated-world.js'
-import { SimulatedCluster } from '../../engines/simulated/cluster.js'
-import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../engines/simulated/simulated-database.js'
 import { fastest } from './fastest.js'
 import { replica } from './replica.js'
 

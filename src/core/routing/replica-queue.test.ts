@@ -1,8 +1,8 @@
 /** What ends a read's wait in the queue of a healthy replica, in virtual time. `a` is the primary, and each pool has ten connections. */
 import { expect, test } from 'vitest'
+import { SimulatedCluster } from '../../../proof/simulated/cluster.js'
+import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../../proof/simulated/simulated-database.js'
 import { simulatedWorld } from '../../../test/engines/simulated-world.js'
-import { SimulatedCluster } from '../../engines/simulated/cluster.js'
-import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../engines/simulated/simulated-database.js'
 import type { RouteOptions } from '../read/read-options.js'
 import { notReady } from './degrade.js'
 import { fastest } from './fastest.js'

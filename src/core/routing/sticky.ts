@@ -21,7 +21,7 @@ export interface StickyOptions {
   readonly maxInFlight?: number
 }
 
-export const STICKY_OPTIONS: Kinds<StickyOptions> = {
+const STICKY_OPTIONS: Kinds<StickyOptions> = {
   to: oneOf('node', 'region'),
   maxShare: number({ min: 0 }),
   maxInFlight: number({ min: 1 }),

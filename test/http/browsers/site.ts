@@ -1,7 +1,5 @@
 /** An application with several processes on simulated servers. Everything about it follows from the seed. */
 
-import { primary } from '../../../src/core/routing/primary.js'
-import { replica } from '../../../src/core/routing/replica.js'
 import {
   type ProcessClock,
   type Random,
@@ -10,7 +8,9 @@ import {
   type SimulatedSession,
   Simulation,
   simulatedDatabase,
-} from '../../../src/engines/simulated/index.js'
+} from '../../../proof/simulated/index.js'
+import { primary } from '../../../src/core/routing/primary.js'
+import { replica } from '../../../src/core/routing/replica.js'
 import { tokenExchange } from '../../../src/http/exchange.js'
 import { SECRET } from '../fixtures.js'
 

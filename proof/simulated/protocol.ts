@@ -1,10 +1,10 @@
 /** The statements that clients send to simulated servers, and the answers. Each stands for an SQL statement. */
 
-import type { Decision } from '../../core/cluster/cluster.js'
-import type { ShownEntry } from '../../core/commit-wait/entry.js'
-import type { LogPart } from '../../core/execution/log-part.js'
-import type { Executed } from '../../core/position/timeline.js'
-import type { Mark } from '../../core/store/store-mark.js'
+import type { Decision } from '../../src/core/cluster/cluster.js'
+import type { ShownEntry } from '../../src/core/commit-wait/entry.js'
+import type { LogPart } from '../../src/core/execution/log-part.js'
+import type { Executed } from '../../src/core/position/timeline.js'
+import type { Mark } from '../../src/core/store/store-mark.js'
 import type { MarkAction } from './mark-table.js'
 
 export type Statement =

@@ -1,7 +1,7 @@
 /** A simulated process's statements on the mark of `core/store/store-mark.ts`. */
-import type { Database } from '../../core/database/database.js'
-import { NoPrimaryError } from '../../core/execution/errors.js'
-import type { MarkRow } from '../../core/store/store-mark.js'
+import type { Database } from '../../src/core/database/database.js'
+import { NoPrimaryError } from '../../src/core/execution/errors.js'
+import type { MarkRow } from '../../src/core/store/store-mark.js'
 import type { SimulatedLease } from './connection-pool.js'
 import type { MarkAction } from './mark-table.js'
 import type { SimulatedNode, SimulatedNodeSpec } from './simulated-node.js'

@@ -2,8 +2,8 @@
  * A simulated PostgreSQL cluster: the primary writes the log, and the standbys follow it. Its methods cause the
  * faults that a real cluster can have, for example a failover.
  */
-import { object } from '../../core/support/kinds.js'
-import { checkOptions, withDefaults } from '../../core/support/options.js'
+import { object } from '../../src/core/support/kinds.js'
+import { checkOptions, withDefaults } from '../../src/core/support/options.js'
 import { NumberedServer, type NumberingOptions } from './numbered-server.js'
 import type { Geometry } from './protocol.js'
 import { Server } from './server.js'

@@ -3,10 +3,10 @@
  * the same connection.
  */
 
-import type { Position } from '../../core/position/position.js'
-import type { ReadAnswer, ReadForm } from '../../core/read/read-form.js'
-import type { Sent } from '../../core/write/sent.js'
-import type { WritePlan } from '../../core/write/writes.js'
+import type { Position } from '../../src/core/position/position.js'
+import type { ReadAnswer, ReadForm } from '../../src/core/read/read-form.js'
+import type { Sent } from '../../src/core/write/sent.js'
+import type { WritePlan } from '../../src/core/write/writes.js'
 import type { SimulatedLease } from './connection-pool.js'
 import { capturedPosition, identityOf, observationOf, upperBoundOf } from './position-answers.js'
 import type { Row } from './protocol.js'

@@ -1,5 +1,5 @@
 /** A set of numbered commits, like MySQL's `gtid_executed`. */
-import type { Vector } from '../../core/position/timeline.js'
+import type { Vector } from '../../src/core/position/timeline.js'
 import type { CommitNumber } from './protocol.js'
 
 export class NumberSet {

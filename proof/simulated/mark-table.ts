@@ -1,6 +1,6 @@
 /** A simulated server's table for the mark of `core/store/store-mark.ts`. */
-import type { Position } from '../../core/position/position.js'
-import { MARK_MS, type Mark } from '../../core/store/store-mark.js'
+import type { Position } from '../../src/core/position/position.js'
+import { MARK_MS, type Mark } from '../../src/core/store/store-mark.js'
 
 export type MarkAction =
   | { readonly name: 'read' }

@@ -6,13 +6,13 @@
  * log history has changed, or the address leads to several servers.
  */
 
-import type { Cluster } from '../../core/cluster/cluster.js'
-import type { Lease } from '../../core/execution/engine.js'
-import { PoolTurns, type Withdraw } from '../../core/fairness/pool-turns.js'
-import type { Node } from '../../core/node/node.js'
-import { writesOf } from '../../core/position/executed.js'
-import type { Observation, Role } from '../../core/position/timeline.js'
-import type { Clock, Timer } from '../../core/support/clock.js'
+import type { Cluster } from '../../src/core/cluster/cluster.js'
+import type { Lease } from '../../src/core/execution/engine.js'
+import { PoolTurns, type Withdraw } from '../../src/core/fairness/pool-turns.js'
+import type { Node } from '../../src/core/node/node.js'
+import { writesOf } from '../../src/core/position/executed.js'
+import type { Observation, Role } from '../../src/core/position/timeline.js'
+import type { Clock, Timer } from '../../src/core/support/clock.js'
 import type { Connection } from './connection.js'
 import { identityOf, observationOf, type ServerIdentity } from './position-answers.js'
 import { ConnectionLostError, PoolTimeoutError } from './protocol.js'

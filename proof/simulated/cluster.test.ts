@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { simulatedWorld, writeTo } from '../../../test/engines/simulated-world.js'
+import { simulatedWorld, writeTo } from '../../test/engines/simulated-world.js'
 import { SimulatedCluster } from './cluster.js'
 
 const world = (seed?: number) => simulatedWorld(simulation => new SimulatedCluster(simulation), seed)

@@ -8,9 +8,9 @@
  * schedules its events as a batch of immediates. An event then costs 0.1 microseconds. With a turn for each event it
  * would cost ten times as much.
  */
-import type { Timer } from '../../core/support/clock.js'
-import { ANYTHING, CALLBACK, number } from '../../core/support/kinds.js'
-import { checkOptions } from '../../core/support/options.js'
+import type { Timer } from '../../src/core/support/clock.js'
+import { ANYTHING, CALLBACK, number } from '../../src/core/support/kinds.js'
+import { checkOptions } from '../../src/core/support/options.js'
 import { EventQueue, SimulatedEvent } from './event-queue.js'
 import { ProcessClock, type ProcessClockOptions } from './process-clock.js'
 import { Random } from './random.js'

@@ -1,5 +1,5 @@
 /** Tells which tables the commits in a simulated log have changed, for the option `latestByTable`. */
-import type { LogPart, LogRecord } from '../../core/execution/log-part.js'
+import type { LogPart, LogRecord } from '../../src/core/execution/log-part.js'
 import type { Wal, WalRecord } from './wal.js'
 
 /** The table of a key: its text before the first `/`. A key without one is a table of its own. */

@@ -2,10 +2,10 @@
  * A table in which each simulated region writes the positions of its log. When such a row arrives in another region,
  * all earlier writes of its region have arrived there, too. `core/regions/region-rows.ts` has the details.
  */
-import type { Database } from '../../core/database/database.js'
-import { NoPrimaryError } from '../../core/execution/errors.js'
-import { arrivedOf, type RegionRows } from '../../core/regions/region-rows.js'
-import type { Session } from '../../core/session/session.js'
+import type { Database } from '../../src/core/database/database.js'
+import { NoPrimaryError } from '../../src/core/execution/errors.js'
+import { arrivedOf, type RegionRows } from '../../src/core/regions/region-rows.js'
+import type { Session } from '../../src/core/session/session.js'
 import type { SimulatedLease } from './connection-pool.js'
 import type { Row } from './protocol.js'
 import type { SimulatedNode, SimulatedNodeSpec } from './simulated-node.js'

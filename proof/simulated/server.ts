@@ -3,7 +3,7 @@
  * `streaming.ts` has the replication, `backend.ts` the statements.
  */
 
-import type { Timer } from '../../core/support/clock.js'
+import type { Timer } from '../../src/core/support/clock.js'
 import type { Transaction } from './backend.js'
 import type { Network } from './network.js'
 import type { AnyAnswer, CheckRow, InternalQuery, KeptDecision, PositionRow } from './protocol.js'

@@ -1,6 +1,6 @@
 /** A simulated server's end of a connection. Runs statements in order, with at most one open transaction. */
 
-import { EXPIRY_MS, type ShownEntry } from '../../core/commit-wait/entry.js'
+import { EXPIRY_MS, type ShownEntry } from '../../src/core/commit-wait/entry.js'
 import type { Backend, Connection } from './connection.js'
 import type { MarkTable } from './mark-table.js'
 import type { InternalQuery, KeptDecision } from './protocol.js'

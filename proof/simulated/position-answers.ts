@@ -1,10 +1,10 @@
 /** Converts the answers of simulated servers into `Position` and the other types that `src/core` uses. */
 
-import type { Cluster } from '../../core/cluster/cluster.js'
-import type { OlderEpoch } from '../../core/execution/engine.js'
-import { lineageIn } from '../../core/position/executed.js'
-import { Position } from '../../core/position/position.js'
-import { lineageOf, type Observation } from '../../core/position/timeline.js'
+import type { Cluster } from '../../src/core/cluster/cluster.js'
+import type { OlderEpoch } from '../../src/core/execution/engine.js'
+import { lineageIn } from '../../src/core/position/executed.js'
+import { Position } from '../../src/core/position/position.js'
+import { lineageOf, type Observation } from '../../src/core/position/timeline.js'
 import type { CheckRow, Geometry, LogEnd, PositionRow, TimelineHistoryRows } from './protocol.js'
 
 /** What a server says about itself on a new connection. The client keeps this answer as long as the connection is open. */

@@ -2,8 +2,8 @@
  * Simulated servers, the network between them and their clients, and faults. `cluster.ts` adds replication. A fault
  * happens only when a test calls the method for it. Everything that follows from the fault depends only on the seed.
  */
-import { FLAG, NAME, object } from '../../core/support/kinds.js'
-import { checkOptions, type Kinds } from '../../core/support/options.js'
+import { FLAG, NAME, object } from '../../src/core/support/kinds.js'
+import { checkOptions, type Kinds } from '../../src/core/support/options.js'
 import { Connection } from './connection.js'
 import { type LinkDelay, Network, type NetworkOptions } from './network.js'
 import type { Random } from './random.js'

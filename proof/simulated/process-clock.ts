@@ -1,5 +1,5 @@
 /** The clocks of a simulated process. They may run too fast or too slowly, and its wall clock may be wrong or jump. */
-import type { Clock, Timer } from '../../core/support/clock.js'
+import type { Clock, Timer } from '../../src/core/support/clock.js'
 import type { Random } from './random.js'
 
 export interface ProcessClockOptions {

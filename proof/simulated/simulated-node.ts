@@ -3,14 +3,14 @@
  * Tidemark's monitor asks for the server's position.
  */
 
-import type { Cluster } from '../../core/cluster/cluster.js'
-import type { EntriesAnswer } from '../../core/commit-wait/entry.js'
-import type { EngineNode, LatestAnswer, LogAnswer, NodeSpec, OlderEpoch } from '../../core/execution/engine.js'
-import type { Caller } from '../../core/fairness/fair-queue.js'
-import type { Node } from '../../core/node/node.js'
-import type { Observation } from '../../core/position/timeline.js'
-import type { Mark } from '../../core/store/store-mark.js'
-import type { Clock } from '../../core/support/clock.js'
+import type { Cluster } from '../../src/core/cluster/cluster.js'
+import type { EntriesAnswer } from '../../src/core/commit-wait/entry.js'
+import type { EngineNode, LatestAnswer, LogAnswer, NodeSpec, OlderEpoch } from '../../src/core/execution/engine.js'
+import type { Caller } from '../../src/core/fairness/fair-queue.js'
+import type { Node } from '../../src/core/node/node.js'
+import type { Observation } from '../../src/core/position/timeline.js'
+import type { Mark } from '../../src/core/store/store-mark.js'
+import type { Clock } from '../../src/core/support/clock.js'
 import type { Connection } from './connection.js'
 import { ConnectionPool, type SimulatedLease } from './connection-pool.js'
 import type { MarkAction } from './mark-table.js'

@@ -3,7 +3,7 @@
  * replication.
  */
 
-import type { Timer } from '../../core/support/clock.js'
+import type { Timer } from '../../src/core/support/clock.js'
 import { ServerBackend, type Transaction } from './backend.js'
 import type { Connection, Host } from './connection.js'
 import { MarkTable } from './mark-table.js'

@@ -2,7 +2,7 @@
  * A simulated server that numbers its commits, as MySQL does with GTIDs. It tells clients no timeline and no record of
  * promotions. It replicates by numbers: it takes every commit whose number it lacks, and keeps all that it has.
  */
-import type { Executed } from '../../core/position/timeline.js'
+import type { Executed } from '../../src/core/position/timeline.js'
 import type { Transaction } from './backend.js'
 import { NumberSet } from './number-set.js'
 import type { AnyAnswer, CommitNumber, InternalQuery } from './protocol.js'
