@@ -1,4 +1,4 @@
-// Builds dist: compiles, embeds the files that the code reads, and bundles.
+// Builds dist: compiles, embeds the files that the code reads, and bundles the code and its types.
 // `--if-changed` does nothing if dist was built from the same sources. The script `prepare` uses it. npm runs `prepare` for an
 // installation from git, but also for `npm ci`, `npm pack` and `npx tidemark` in a checkout.
 import { execFileSync } from 'node:child_process'
@@ -28,6 +28,7 @@ if (!(process.argv.includes('--if-changed') && existsSync(STAMP) && readFileSync
   run('node_modules/typescript/bin/tsc', '-p', 'tsconfig.build.json')
   run('scripts/embed-files.mjs')
   run('scripts/bundle.mjs')
+  run('scripts/bundle-types.mjs')
   writeFileSync(STAMP, sources)
 }
 

@@ -7,22 +7,16 @@ import { basename, join, resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { build } from 'rolldown'
 import { esmExternalRequirePlugin } from 'rolldown/plugins'
+import { entryPoints } from './entry-points.mjs'
 
 const root = fileURLToPath(new URL('..', import.meta.url))
 const compiled = resolve(root, process.argv[2] ?? 'dist')
-const { exports, bin, dependencies, peerDependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'))
+const { bin, dependencies, peerDependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'))
 /** These stay imports. `libpg-query` is imported only by code into which embed-files.mjs has not put the parser. */
 const packages = [...Object.keys({ ...dependencies, ...peerDependencies }), 'libpg-query']
 
-/** The name of each bundle, with its module. An entry point's module lies beside its types. */
-const input = { [basename(bin.tidemark, '.js')]: join(compiled, 'cli/main.js') }
-for (const [subpath, { types, default: target }] of Object.entries(exports)) {
-  if (types === undefined) continue
-  const name = subpath === '.' ? 'index' : subpath.slice(2)
-  const expected = `./dist/bundle/${name}.js`
-  if (target !== expected) throw new Error(`package.json: exports["${subpath}"].default must be ${expected}, not ${target}`)
-  input[name] = join(compiled, types.replace('./dist/', '').replace(/\.d\.ts$/, '.js'))
-}
+/** The name of each bundle, with its module. */
+const input = { [basename(bin.tidemark, '.js')]: join(compiled, 'cli/main.js'), ...entryPoints(compiled, '.js') }
 
 const BUILT_IN_PG = './built-in-pg.js'
 const withBuiltInPg = {

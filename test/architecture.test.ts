@@ -143,7 +143,6 @@ const ROOMS = [
 ]
 
 const PACKAGE = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as {
-  readonly exports: Record<string, string | { readonly types: string }>
   readonly dependencies: Record<string, string>
 }
 
@@ -312,8 +311,13 @@ test('only the room of the driver uses private members of pg', () => {
 })
 
 test('no entry point loads a package that may not be installed', () => {
-  const types = Object.values(PACKAGE.exports).flatMap(each => (typeof each === 'string' ? [] : each.types))
-  const entries = [...types.map(target => target.replace('./dist/', '').replace(/\.d\.ts$/, '.ts')), 'cli/main.ts']
+  const { paths } = JSON.parse(readFileSync(join(ROOT, 'tsconfig.json'), 'utf8')).compilerOptions
+  const entries = [
+    ...Object.values<string[]>(paths)
+      .flat()
+      .map(source => source.replace('./src/', '')),
+    'cli/main.ts',
+  ]
   expect(entries.length).toBeGreaterThan(5)
   expect(entries.filter(entry => !existsSync(join(SRC, entry)))).toEqual([])
   const loaded = new Set<string>()
