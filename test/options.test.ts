@@ -1,5 +1,6 @@
 /** Every function with options refuses an unknown option, and suggests the nearest name. This needs no server. */
 import { afterAll, expect, test } from 'vitest'
+import { TokenCodec } from '../src/core/token/codec.js'
 import { dashboard } from '../src/dashboard/index.js'
 import { postgresTokenStore, Tidemark, tidemark } from '../src/engines/postgres/index.js'
 import {
@@ -15,7 +16,6 @@ import {
   sessionCache,
   stale,
   sticky,
-  TokenCodec,
   wait,
 } from '../src/index.js'
 import { openTelemetry, prometheus } from '../src/observe/index.js'

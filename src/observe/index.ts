@@ -4,7 +4,6 @@ export {
   ErrorBudget,
   type ErrorBudgetOptions,
   errorBudget,
-  OBJECTIVE_DEFAULTS,
   type Objective,
 } from './error-budget.js'
 export { type OpenTelemetryOptions, openTelemetry } from './opentelemetry.js'

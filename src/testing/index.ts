@@ -9,18 +9,10 @@
 export type { Cluster } from './cluster.js'
 export type { AddReplicaOptions, PromoteOptions, TimeoutOption, UrlOptions } from './cluster-options.js'
 export type { ServerUser } from './copy-tree.js'
-export type { ContractCase } from './engine-contract/contract-case.js'
-export { ENGINE_CONTRACT, missingFor, runCase } from './engine-contract/engine-contract.js'
-export type {
-  Capabilities,
-  Capability,
-  ContractClient,
-  ContractCluster,
-  EngineUnderTest,
-} from './engine-contract/engine-under-test.js'
+export type { Capabilities, ContractClient, ContractCluster, EngineUnderTest } from './engine-contract/engine-under-test.js'
 export { type TestFramework, testEngine } from './engine-contract/test-engine.js'
 export { ClusterStartError, ClusterTimeoutError } from './errors.js'
-export { CHECK_DEFAULTS, type CheckOptions, checkHistory } from './history/check-history.js'
+export { type CheckOptions, checkHistory } from './history/check-history.js'
 export { describeViolation } from './history/describe-violation.js'
 export { HistoryError } from './history/history-error.js'
 export {
@@ -30,7 +22,7 @@ export {
   type HistoryRecorderOptions,
   type Pending,
 } from './history/history-recorder.js'
-export { MAX_LINE_LENGTH, readHistory } from './history/read-history.js'
+export { readHistory } from './history/read-history.js'
 export type {
   AskedGuarantee,
   FinalRecord,
@@ -42,11 +34,11 @@ export type {
   WrittenValue,
 } from './history/record.js'
 export type { HistoryCounts, HistoryReport, LostWrites, RuleReport, Verdict, Violation } from './history/report.js'
-export { RULE_NAMES, RULES, type RuleName } from './history/rules.js'
-export { formatRecord, writeHistory } from './history/write-history.js'
+export type { RuleName } from './history/rules.js'
+export { writeHistory } from './history/write-history.js'
 export type { MysqlFlavor } from './mysql/flavors.js'
-export { MYSQL_CLUSTER_DEFAULTS, type StartMysqlClusterOptions, startMysqlCluster } from './mysql/start-mysql-cluster.js'
+export { type StartMysqlClusterOptions, startMysqlCluster } from './mysql/start-mysql-cluster.js'
 export { startCluster } from './postgres/start-cluster.js'
 export type { RegionAddresses, Regions } from './regions/regions.js'
 export { type StartRegionsOptions, startRegions } from './regions/start-regions.js'
-export { CLUSTER_DEFAULTS, type StartClusterOptions } from './start-in-workspace.js'
+export type { StartClusterOptions } from './start-in-workspace.js'

@@ -3,6 +3,7 @@ import { describe, expect, test } from 'vitest'
 import { type MemoryLease, MemoryNode, type MemorySpec, memoryEngine } from '../../examples/memory-engine/memory-engine.js'
 import { memoryUnderTest } from '../../examples/memory-engine/memory-under-test.js'
 import { Cluster } from '../../src/core/cluster/cluster.js'
+import type { SendWrite } from '../../src/core/write/writes.js'
 import {
   type Clock,
   type Engine,
@@ -10,7 +11,6 @@ import {
   type Observation,
   Position,
   type ReadAnswer,
-  type SendWrite,
   systemClock,
 } from '../../src/engine.js'
 import { ENGINE_CONTRACT, runCase } from '../../src/testing/engine-contract/engine-contract.js'

@@ -4,7 +4,7 @@
  */
 import { setImmediate } from 'node:timers/promises'
 import pg from 'pg'
-import { systemClock } from 'tidemark'
+import { systemClock } from 'tidemark/engine'
 
 interface Alarm {
   readonly dueAt: number

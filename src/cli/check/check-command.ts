@@ -1,12 +1,6 @@
 import { readLines } from '../../testing/history/read-history.js'
-import {
-  checkHistory,
-  describeViolation,
-  HistoryError,
-  type HistoryRecord,
-  type HistoryReport,
-  RULE_NAMES,
-} from '../../testing/index.js'
+import { RULE_NAMES } from '../../testing/history/rules.js'
+import { checkHistory, describeViolation, HistoryError, type HistoryRecord, type HistoryReport } from '../../testing/index.js'
 import { type Command, EXIT, parse } from '../command.js'
 import { UsageError } from '../errors.js'
 import { table } from '../table.js'

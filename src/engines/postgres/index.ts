@@ -5,7 +5,7 @@ export type { RoutingOptions } from '../sql/options/routing-options.js'
 export type { QueryOptions, TransactionOptions } from '../sql/options/session-options.js'
 export { RolledBackError } from '../sql/session.js'
 export { NeedsPrimaryError } from '../sql/statement/needs-primary-error.js'
-export { CANARY_DEFAULTS, type Canary, type CanaryOptions } from '../sql/tables/canary.js'
+export type { Canary, CanaryOptions } from '../sql/tables/canary.js'
 export { NoSessionError, type WritesWithoutSession } from '../sql/writes-without-session.js'
 export type {
   AuthorityFunction,
@@ -19,7 +19,6 @@ export type {
 } from './config.js'
 export { type Background, type Eventual, Tidemark, tidemark } from './database.js'
 export type { RoutedPool } from './pool/routed-pool.js'
-export { endOfLastRecord, formatLsn, parseLsn } from './server/lsn.js'
 export type { NodeStatus } from './server/status.js'
 export { PostgresSession, type Transaction } from './session.js'
 export {

@@ -1,7 +1,7 @@
 /** The log of an application while its servers fail: exactly the lines that an operator needs, each once. */
 import { afterEach, expect, test } from 'vitest'
+import { systemClock } from '../../../src/core/support/clock.js'
 import type { Tidemark } from '../../../src/engines/postgres/index.js'
-import { systemClock } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { openWaiting, until } from '../../support/database.js'
 import { settled } from '../../support/failover.js'

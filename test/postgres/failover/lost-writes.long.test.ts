@@ -4,9 +4,11 @@
  */
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import { LostWriteError } from '../../../src/core/execution/errors.js'
+import { DEFAULT_LADDER } from '../../../src/core/routing/fastest.js'
+import { TokenCodec } from '../../../src/core/token/codec.js'
 import { parseTimelineHistory } from '../../../src/engines/postgres/connections/internal/timeline-history.js'
 import type { PostgresSession, Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.js'
-import { DEFAULT_LADDER, Position, TokenCodec } from '../../../src/index.js'
+import { Position } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { openWaiting, SECRET, until } from '../../support/database.js'
 import { collect, failure, settled } from '../../support/failover.js'

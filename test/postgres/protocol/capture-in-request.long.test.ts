@@ -1,7 +1,8 @@
 /** A single write and the query for its position travel as one request. To its caller it is a write like any other. */
 import pg from 'pg'
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'vitest'
-import { type PostgresSession, parseLsn, type Tidemark } from '../../../src/engines/postgres/index.js'
+import type { PostgresSession, Tidemark } from '../../../src/engines/postgres/index.js'
+import { parseLsn } from '../../../src/engines/postgres/server/lsn.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { openDatabase } from '../../support/database.js'
 

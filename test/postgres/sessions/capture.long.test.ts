@@ -3,7 +3,8 @@
  * opens on a system that falls idle right after.
  */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { type PostgresSession, parseLsn, type Tidemark } from '../../../src/engines/postgres/index.js'
+import type { PostgresSession, Tidemark } from '../../../src/engines/postgres/index.js'
+import { parseLsn } from '../../../src/engines/postgres/server/lsn.js'
 import { replica, wait } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { openWaiting, portOf, until, withPort } from '../../support/database.js'
