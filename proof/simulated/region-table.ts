@@ -63,7 +63,7 @@ export function regionTable(
       const session = openSession()
       // The primary tells an uncertain session where it is, after the read. So that position includes what was read.
       session.causal.doubt()
-      const found = await database.executor.write(session, { isRead: true }, (lease, node, plan) =>
+      const found = await database.executor.write(session, { read: {} }, (lease, node, plan) =>
         sendScan({ lease, target: database.executor.targetOf(node), signal: undefined }, `${TABLE} `, plan),
       )
       const rows = found.map(parseRow)

@@ -277,7 +277,7 @@ describe('a session', () => {
     const session = db.session()
     const send = (isRead: boolean, error?: Error) =>
       during(() =>
-        db.core.executor.write(session, { isRead }, async lease => ({
+        db.core.executor.write(session, isRead ? { read: {} } : {}, async lease => ({
           error,
           captured: Position.at(lease.writes!, 1n),
           release: () => {

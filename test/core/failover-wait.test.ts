@@ -309,7 +309,7 @@ describe('a read that crashes its server', () => {
   })
 
   test('runs twice if it needs the primary', async () => {
-    const onPrimary = (db, report) => db.core.executor.write('primary', { isRead: true }, asWrite(report))
+    const onPrimary = (db, report) => db.core.executor.write('primary', { read: {} }, asWrite(report))
     expect(await crashesBy(onPrimary)).toEqual(['a', 'a'])
   })
 

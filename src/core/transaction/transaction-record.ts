@@ -13,7 +13,7 @@ import type { KeptValue, KeptWrite } from '../routing/session-cache.js'
 import type { WritePolicy } from '../routing/write-policy.js'
 import type { Session } from '../session/session.js'
 import type { ScopeId } from '../token/scope.js'
-import { type Consequences, declaredConsequences } from '../write/consequences.js'
+import { type Consequences, OF_READ, OF_WRITE } from '../write/consequences.js'
 import { PendingPuts } from './pending-puts.js'
 import type { StatementFacts, Step } from './transaction-steps.js'
 
@@ -191,5 +191,6 @@ export class TransactionRecord<L extends Lease> {
 }
 
 function declaredBy({ statement: { kind }, standby, onlySets }: Step): Consequences {
-  return declaredConsequences({ mayWrite: !standby && kind !== 'begin' && kind !== 'end', onlySets })
+  if (standby || kind === 'begin' || kind === 'end') return OF_READ
+  return onlySets ? { ...OF_WRITE, isHeld: false } : OF_WRITE
 }

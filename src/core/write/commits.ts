@@ -21,7 +21,7 @@ export interface SentCommit {
   /** The timeline that the server wrote. `undefined`: not known. */
   readonly lineage: string | undefined
   readonly acknowledged: boolean
-  /** See `WriteOptions.isPending`. */
+  /** See `Consequences.isPrecaution`. */
   readonly isPending?: boolean | undefined
   readonly isSkimmedRead?: boolean | undefined
 }

@@ -35,15 +35,3 @@ export const OF_WRITE: Consequences = Object.freeze({
   mayRetry: false,
   isPrecaution: false,
 })
-
-/** The public fields of `WriteOptions` and `Step` by which any other engine describes a statement. */
-interface Declared {
-  readonly isRead?: boolean | undefined
-  readonly mayWrite?: boolean | undefined
-  readonly isPending?: boolean | undefined
-  readonly onlySets?: boolean | undefined
-}
-
-export function declaredConsequences({ isRead, mayWrite = !isRead, isPending = false, onlySets }: Declared): Consequences {
-  return { ...(mayWrite ? OF_WRITE : OF_READ), isHeld: mayWrite && !onlySets, isPrecaution: isPending }
-}

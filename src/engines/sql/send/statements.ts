@@ -15,7 +15,8 @@ import { readSoonest } from '../../../core/regions/read-soonest.js'
 import type { Session } from '../../../core/session/session.js'
 import { untilAborted } from '../../../core/support/until-aborted.js'
 import { type ScopeId, scopeIds } from '../../../core/token/scope.js'
-import type { SendWrite, WriteOptions } from '../../../core/write/writes.js'
+import type { PrimaryReadOptions, WriteOptions } from '../../../core/write/write-options.js'
+import type { SendWrite } from '../../../core/write/writes.js'
 import { asPoolWork, isListener } from '../connections/repeated-set-up.js'
 import { needsEntry, originOf, withEntry } from '../options/logged-options.js'
 import { logLostOptIn } from '../options/options-call.js'
@@ -37,6 +38,7 @@ import type { Opening } from './opening.js'
 import { primaryReasonOf } from './primary-reason-of.js'
 import { refusalOf } from './refusals.js'
 import { isReadOfReplicaPool, lagCheckOptions } from './replica-pool.js'
+import { StatementHandler } from './statement-handler.js'
 
 /** Thrown by an engine when a replica cannot run a read, so that the primary runs it. */
 export class PrimaryNeeded {
@@ -356,7 +358,7 @@ export abstract class SqlStatements<T extends SqlTypes> {
       scopes: this.scopesOf(classified, options),
       tables: () => this.classifier.classify(text).scopes,
       own: options.cache === undefined ? undefined : this.ownRows(options.cache),
-      onServed: (outcome: Outcome) => this.#onServed(scope, statement, outcome),
+      onServed: (outcome: Outcome) => this.noteOutcome(scope, statement, outcome),
     }
 
     const send = this.readerOf(scope, statement)
@@ -366,7 +368,8 @@ export abstract class SqlStatements<T extends SqlTypes> {
     })
   }
 
-  #onServed(scope: Scope, { text, options }: PendingStatement<T>, outcome: Outcome): void {
+  /** As {@link noteServed}, for a single statement, which also has its own entry in the statement log. */
+  noteOutcome(scope: Scope, { text, options }: Pick<PendingStatement<T>, 'text' | 'options'>, outcome: Outcome): void {
     this.noteServed(scope, text, outcome)
     options.logEntry?.noteOutcome(outcome)
   }
@@ -384,22 +387,13 @@ export abstract class SqlStatements<T extends SqlTypes> {
       share: shareOfStatement(classified, options),
       signal: options.signal ?? options.waitSignal,
       writePolicy: options.writePolicy,
-      side: options.side,
-      showsReplicatedRows: classified.showsReplicatedRows,
       bookmark: options.bookmark,
       isStream: isStream(statement.input),
       // The caller declared this statement a read, but a replica refused it. So we do not know which tables it writes.
       scopes: fallback === 'needs-primary' ? undefined : this.scopesOf(classified, options),
-      isRead,
-      guarantee: options.guarantee,
       consequences: consequencesOf(classified, { path: 'single', fallback }),
-      fallback,
-      reason: isRead
-        ? (reason ?? primaryReasonOf({ classified, scope, options }, this.executor.cluster, on !== undefined))
-        : undefined,
-      onServed: isRead ? outcome => this.#onServed(scope, statement, outcome) : undefined,
-      onHeld: options.logEntry?.noteHeld,
-      onRecorded: typeof scope === 'object' ? () => this.frequentWrites.addSingle(scope, classified, statement.text) : undefined,
+      read: isRead ? this.#primaryReadOf(scope, statement, fallback, reason) : undefined,
+      handler: new StatementHandler(this, scope, statement),
       own: options.cache === undefined ? undefined : this.ownRows(options.cache),
     })
     if (isRead || options.side !== 'replica') return sent
@@ -408,6 +402,21 @@ export abstract class SqlStatements<T extends SqlTypes> {
       countIfMoved(this, statement, statement.text)
       return result
     })
+  }
+
+  #primaryReadOf(
+    scope: Scope,
+    { classified, options, on }: PendingStatement<T>,
+    fallback: PrimaryNeeded['reason'] | undefined,
+    reason: PrimaryReason | undefined,
+  ): PrimaryReadOptions {
+    return {
+      guarantee: options.guarantee,
+      fallback,
+      reason: reason ?? primaryReasonOf({ classified, scope, options }, this.executor.cluster, on !== undefined),
+      side: options.side,
+      showsReplicatedRows: classified.showsReplicatedRows,
+    }
   }
 }
 
