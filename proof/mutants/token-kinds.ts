@@ -63,7 +63,7 @@ export const TOKEN_KIND_MUTANTS: readonly SourceMutant[] = [
       merged('an old token hides no later write from a store that has forgotten the user'),
     ],
   ]),
-  ...mutantsOf('src/core/database/executor.ts', [
+  ...mutantsOf('src/core/transaction/transaction-starter.ts', [
     ['transaction-waits-for-floor', 'isForFloor ?', 'false ?', afterLogout('a read-only transaction leaves a silent primary')],
   ]),
 ]

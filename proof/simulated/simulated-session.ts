@@ -2,7 +2,7 @@
 
 import type { Executor } from '../../src/core/database/executor.js'
 import type { Outcome } from '../../src/core/events/outcome.js'
-import type { ReadScope } from '../../src/core/execution/execution-context.js'
+import { type ReadScope, regionsFor } from '../../src/core/execution/execution-context.js'
 import type { OwnValue } from '../../src/core/read/own-values.js'
 import { readSoonest } from '../../src/core/regions/read-soonest.js'
 import type { Ladder } from '../../src/core/routing/ladder.js'
@@ -62,7 +62,7 @@ export class SimulatedSession extends Session {
   /** Reads the keys in one snapshot. */
   read(keys: readonly string[], options: ReadOptions = {}): Promise<readonly Row[]> {
     const { executor } = this.#context
-    const elsewhere = executor.regionsFor(this, options)
+    const elsewhere = regionsFor(this, options, executor.context.regions)
     if (elsewhere === undefined) return readKeys(executor, this, keys, options)
     return readSoonest({
       session: this,

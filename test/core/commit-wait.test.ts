@@ -74,7 +74,7 @@ test('with more lag than the bound, a write waits for the bound and its margin, 
 
 test("a replica that is rebuilt without an acknowledged write does not serve, though only the read's connection shows that", async () => {
   const { cluster, simulation, during, reader, read, write } = await opened({ nodes: [{ id: 'a' }, { id: 'b' }] })
-  await during(() => reader.core.executor.latestPosition())
+  await during(() => reader.core.executor.positions.latest())
   const copiedAt = simulation.now()
   expect(await write('1')).toMatchObject({ acknowledged: true })
   cluster.pauseReplay('b')

@@ -1,7 +1,7 @@
 /** Mutants of the code for several regions that take writes. */
 import type { Mutant } from './mutant.js'
 
-const EXECUTOR = 'src/core/database/executor.js'
+const GATE = 'src/core/execution/request-gate.js'
 const TABLE = 'proof/simulated/region-table.js'
 const ARRIVING = 'const arriving = session && regions?.before(session, !mayWrite);'
 const focus = { regions: true }
@@ -52,7 +52,7 @@ export const REGION_MUTANTS: readonly Mutant[] = [
     breaks: "a write does not wait for its user's writes in other regions",
     edits: [
       {
-        file: EXECUTOR,
+        file: GATE,
         find: ARRIVING,
         replace: 'const arriving = mayWrite ? undefined : session && regions?.before(session, true);',
       },

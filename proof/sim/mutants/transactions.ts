@@ -2,7 +2,7 @@
 import type { Mutant } from './mutant.js'
 
 const TRANSACTION = 'src/core/transaction/transaction.js'
-const EXECUTOR = 'src/core/database/executor.js'
+const STARTER = 'src/core/transaction/transaction-starter.js'
 
 export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   {
@@ -31,7 +31,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   {
     name: 'balanced-transaction-unchecked',
     breaks: 'a read-only transaction with a fence runs behind a balanced address',
-    edits: [{ file: EXECUTOR, find: "node.balanced && (fence.kind === 'at' ||", replace: "false && (fence.kind === 'at' ||" }],
+    edits: [{ file: STARTER, find: "node.balanced && (fence.kind === 'at' ||", replace: "false && (fence.kind === 'at' ||" }],
     focus: { balanced: true },
   },
 ]

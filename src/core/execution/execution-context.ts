@@ -6,7 +6,7 @@ import type { InSync } from '../commit-wait/in-sync.js'
 import type { AdmissionOptions } from '../fairness/admission.js'
 import type { Node } from '../node/node.js'
 import type { Position } from '../position/position.js'
-import type { Regions } from '../regions/regions.js'
+import type { OtherRegion, Regions } from '../regions/regions.js'
 import type { Ladder } from '../routing/ladder.js'
 import type { SampledLag } from '../routing/replicas-off.js'
 import type { Router } from '../routing/router.js'
@@ -41,6 +41,12 @@ export function needsOf(scope: Scope, read?: ReadFacts): ReadNeeds {
 
   const requested = read?.guarantee === 'read-your-writes' ? undefined : read?.guarantee
   return { guarantee: requested ?? (scope === 'primary' ? 'eventual' : scope), primary: 'by-ladder' }
+}
+
+/** The other regions that should be asked for this read, since they have writes that have not arrived. `undefined`: none. */
+export function regionsFor(scope: Scope, read: ReadFacts, regions: Regions | undefined): readonly OtherRegion[] | undefined {
+  const others = typeof scope === 'object' ? regions?.elsewhere(scope) : undefined
+  return others?.length && needsOf(scope, read).mayLeaveRegion ? others : undefined
 }
 
 export interface ExecutionContext<L extends Lease, N extends EngineNode<L>> extends AdmissionOptions {

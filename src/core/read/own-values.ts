@@ -42,10 +42,18 @@ export function asRows(value: unknown): Rows {
   return Array.isArray(value) ? [...value] : [value as Rows[number]]
 }
 
+interface OwnRead<R> {
+  readonly session: Session
+  readonly own: OwnValue<R>
+  readonly scopes: readonly ScopeId[] | undefined
+  /** Routes and sends the read. It gets the cached value if that is new enough, and the ladder chooses between it and a server. */
+  readonly read: (cached: CacheEntry | undefined) => Promise<Served<R>>
+  readonly signal: AbortSignal | undefined
+  readonly isAlone: boolean
+}
+
 /**
- * Runs a read whose value may be in the session cache under `own.key`. The callback `read` routes and sends the read.
- * Its argument is the cached value, if that value is new enough. The ladder then chooses between the cached value and a
- * server.
+ * Runs a read whose value may be in the session cache under `own.key`.
  *
  * Reads of the same key that run at the same time share one query. A read does not join a query that may miss something
  * that the read must see. Two kinds of reads always have a query of their own (`isAlone`):
@@ -55,13 +63,8 @@ export function asRows(value: unknown): Rows {
  *   earlier.
  */
 export async function readOwn<R>(
-  session: Session,
-  own: OwnValue<R>,
-  scopes: readonly ScopeId[] | undefined,
+  { session, own, scopes, read, signal, isAlone }: OwnRead<R>,
   context: OwnValuesContext,
-  read: (cached: CacheEntry | undefined) => Promise<Served<R>>,
-  signal: AbortSignal | undefined,
-  isAlone: boolean,
 ): Promise<R> {
   const lookup = session.startLookup()
   if (lookup !== undefined) await untilAborted(lookup, signal)

@@ -3,6 +3,7 @@
 import type { EngineNode, Lease } from '../execution/engine.js'
 import { needsOf } from '../execution/execution-context.js'
 import { FailoverRetry } from '../execution/failover-retry.js'
+import type { RequestGate } from '../execution/request-gate.js'
 import type { Node } from '../node/node.js'
 import type { Fence } from '../routing/fence.js'
 import type { CacheEntry } from '../routing/ladder.js'
@@ -37,8 +38,8 @@ export interface Read<L extends Lease, R> extends WantedRead {
 }
 
 export interface ReadsParts<L extends Lease, N extends EngineNode<L>> extends ReadingParts<L, N> {
-  /** Runs `work` when a request may start. A new primary may still lack the session's writes from other regions. */
-  whenReady<T>(session: Session | undefined, signal: AbortSignal | undefined, work: () => Promise<T>): Promise<T>
+  /** A read that starts over waits here again, because a new primary may still lack the session's writes from other regions. */
+  readonly gate: RequestGate<L, N>
 }
 
 export class Reads<L extends Lease, N extends EngineNode<L>> {
@@ -112,14 +113,14 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
     if (waiting === undefined) return this.read(read)
 
     await waiting
-    return this.#parts.whenReady(read.session, read.options.signal, () => this.read(read))
+    return this.#parts.gate.whenReady(read.session, read.options.signal, () => this.read(read))
   }
 
   #readOwn<R>(session: Session, own: OwnValue<R>, read: Read<L, R>): Promise<R> {
     const { signal, scopes, ladder = session.ladder ?? this.#parts.context.ladder } = read.options
     const isAlone = signal !== undefined || ladder.some(isQuorum)
     const load = async (cached?: CacheEntry) => ({ result: await this.read(read, cached), outcome: read.outcome! })
-    return readOwn(session, own, scopes, this.#parts.context, load, signal, isAlone)
+    return readOwn({ session, own, scopes, read: load, signal, isAlone }, this.#parts.context)
   }
 
   /**

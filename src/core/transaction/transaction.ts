@@ -33,7 +33,8 @@ import { OutcomeUnknownError } from '../execution/errors.js'
 import type { ExecutionContext } from '../execution/execution-context.js'
 import type { FailoverWait } from '../execution/failover-wait.js'
 import type { InFlight, Use } from '../execution/in-flight.js'
-import type { KeptRead } from '../latest/latest-fences.js'
+import type { RequestGate } from '../execution/request-gate.js'
+import type { PositionChecks } from '../latest/position-checks.js'
 import type { Node } from '../node/node.js'
 import type { Position } from '../position/position.js'
 import { noteLackingRead } from '../read/read-on-primary.js'
@@ -61,14 +62,15 @@ import {
 } from './transaction-steps.js'
 
 /** The parts of an executor that its transactions use. */
-interface TransactionContext<L extends Lease> extends Pick<Commits<L, EngineNode<L>>, 'entered' | 'acknowledged'> {
+export interface TransactionContext<L extends Lease> {
   readonly context: ExecutionContext<L, EngineNode<L>>
   readonly inFlight: InFlight<L>
   readonly commitWait: CommitWait | undefined
   readonly callers: Callers
   readonly failover: FailoverWait
-  waitForOtherRegions(session: Session, mayWrite: boolean, signal: AbortSignal | undefined): Promise<void> | undefined
-  reachesLatest(read: KeptRead<L>): Promise<boolean>
+  readonly commits: Pick<Commits<L, EngineNode<L>>, 'entered' | 'acknowledged'>
+  readonly gate: Pick<RequestGate<L, EngineNode<L>>, 'waitForOtherRegions'>
+  readonly positions: Pick<PositionChecks<L, EngineNode<L>>, 'reachesLatest'>
 }
 
 /** A statement, and whether a transaction will be open after it, by its text. */
@@ -188,7 +190,7 @@ export class Transaction<L extends Lease, K extends L = L> {
     const hasGivenUp = mayWrite
       ? session.causal.lacksEarlier && this.#host.context.lostWrites !== 'error'
       : session.causal.lacksAbroad
-    return hasGivenUp && this.isOpen ? undefined : this.#host.waitForOtherRegions(session, mayWrite, signal)
+    return hasGivenUp && this.isOpen ? undefined : this.#host.gate.waitForOtherRegions(session, mayWrite, signal)
   }
 
   /**
@@ -296,7 +298,7 @@ export class Transaction<L extends Lease, K extends L = L> {
     const hasSeenMore = this.bookmark !== undefined && !callers.allows(callers.beginRead(this.bookmark, true), this.#source)
     const isRecentEnough = this.route?.outcome.guarantee === 'commit-wait' && !hasSeenMore
     const { node, lease } = this
-    const hasLatest = await this.#host.reachesLatest({
+    const hasLatest = await this.#host.positions.reachesLatest({
       node,
       lease,
       budgetMs,
@@ -452,7 +454,8 @@ export class Transaction<L extends Lease, K extends L = L> {
     policy: WritePolicy | undefined,
     held: Promise<LastWrite> | undefined,
   ): StepOutcome<unknown>['acknowledge'] {
-    if (recordsEnd && authors !== undefined) return signal => this.#host.acknowledged(authors, position, policy, signal, held)
+    if (recordsEnd && authors !== undefined)
+      return signal => this.#host.commits.acknowledged(authors, position, policy, signal, held)
     if (held === undefined) return undefined
 
     return async () => {
@@ -514,8 +517,8 @@ export class Transaction<L extends Lease, K extends L = L> {
   #enter(position: Position | undefined, sentAt: number, acknowledged: boolean): Promise<unknown> | undefined {
     const { sessions, scopes } = this.#record
     const commit = { node: this.node, sentAt, lineage: this.lease.writes, acknowledged }
-    if (sessions.length <= 1) return this.#host.entered(sessions[0], position, scopes, commit)
-    return Promise.all(sessions.map(session => this.#host.entered(session, position, scopes, commit)))
+    if (sessions.length <= 1) return this.#host.commits.entered(sessions[0], position, scopes, commit)
+    return Promise.all(sessions.map(session => this.#host.commits.entered(session, position, scopes, commit)))
   }
 }
 

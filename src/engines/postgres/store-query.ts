@@ -44,6 +44,6 @@ export function storeQuery(
     query: queryAs(true),
     clock,
     isPreferred: () => cluster.primary !== undefined && executor.targetOf(cluster.primary).prefersMonitorUser,
-    warn: message => executor.warn(message),
+    warn: message => executor.context.warn(message),
   })
 }

@@ -38,7 +38,7 @@ const UNSOUND = {
   withoutFirstRow: [TABLE, ` HAVING min(position) = '\${FIRST}'`, ''],
   unfencedWrite: [
     'core/database/executor.js',
-    'return this.#whenReady(session, options.signal, () => this.#writes.write(scope, options, send), options.read === undefined)',
+    'return this.#gate.whenReady(session, options.signal, () => this.#writes.write(scope, options, send), options.read === undefined)',
     'return this.#writes.write(scope, options, send)',
   ],
 } satisfies Record<string, Patch>

@@ -7,7 +7,7 @@ import type { PrimaryReason } from '../../../core/events/primary-reason.js'
 import { listedText, PrimaryStatements } from '../../../core/events/primary-statements.js'
 import { LoggedStatement } from '../../../core/events/statement-log.js'
 import { NoPrimaryError } from '../../../core/execution/errors.js'
-import type { NodeLease, ReadScope, Scope } from '../../../core/execution/execution-context.js'
+import { type NodeLease, type ReadScope, regionsFor, type Scope } from '../../../core/execution/execution-context.js'
 import type { Node } from '../../../core/node/node.js'
 import type { OwnValue } from '../../../core/read/own-values.js'
 import type { SendRead } from '../../../core/read/reads.js'
@@ -286,7 +286,7 @@ export abstract class SqlStatements<T extends SqlTypes> {
     const isRead = classified.standby && !needsPrimary && !this.opening.isPending
     if (!isRead) return this.#onPrimary(scope, statement)
     // It might write after all, and would do so in each region.
-    const elsewhere = classified.forced ? undefined : this.executor.regionsFor(scope, options)
+    const elsewhere = classified.forced ? undefined : regionsFor(scope, options, this.executor.context.regions)
     if (elsewhere === undefined) return this.#read(scope, statement)
     // The other region's session has no request, so it needs no opt-in.
     const there = (own: Session, signal: AbortSignal) =>
@@ -330,7 +330,8 @@ export abstract class SqlStatements<T extends SqlTypes> {
     const why = reason === 'behind' || (refusal === undefined && classified.forced) ? 'behind' : 'primary-only'
     const result = await this.#onPrimary(scope, moved, refusal && reason, why).catch(error => {
       // Without a primary, the replica's error is the best answer.
-      const isUnanswered = error instanceof NoPrimaryError || this.executor.rerouteReasonOf(error, false) !== undefined
+      const isUnanswered =
+        error instanceof NoPrimaryError || this.executor.context.engine.rerouteReasonOf(error, false) !== undefined
       throw refusal !== undefined && reason === 'behind' && isUnanswered ? refusal.cause : error
     })
     if (refusal === undefined) return result

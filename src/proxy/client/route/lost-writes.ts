@@ -34,13 +34,13 @@ export function mayMissLostWrite(request: Request, client: Client): boolean {
 export async function warnOfLostWrite({ context, tokens, output }: Client, signal: AbortSignal): Promise<void> {
   const { executor } = context.database
   const session = tokens.session!
-  const fence = await untilAborted(executor.fenceOnPrimary(session), signal).catch(error => {
+  const fence = await untilAborted(executor.positions.fenceOnPrimary(session), signal).catch(error => {
     if (!signal.aborted) throw error
   })
   if (fence?.kind !== 'possibly-lost') return
 
   const { doubts } = session.causal
-  const position = await executor.latestPosition()
+  const position = await executor.positions.latest()
   if (position !== undefined) session.settle(position, doubts, fence.position)
   output.write(POSSIBLY_LOST)
 }

@@ -171,7 +171,7 @@ export class ReplicaRead {
   /** A read on the primary takes the way of every other request. So a slow reader holds no place that others wait for. */
   async #decline({ form }: Pass<Ticket>): Promise<void> {
     // This position includes every write of the tokens that is not lost.
-    const captured = await (form === 'settling' ? this.client.context.database.executor.latestPosition() : undefined)
+    const captured = await (form === 'settling' ? this.client.context.database.executor.positions.latest() : undefined)
     await this.#reading.untilVerdict(NOT_SERVED)
     this.#onAnswered = this.#reading.time()
     this.#accept({ result: undefined, captured })

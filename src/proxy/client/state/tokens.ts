@@ -90,7 +90,7 @@ export class Tokens {
    */
   async capture({ incarnation, writes }: ServerConnection, session: Session): Promise<void> {
     const { cluster, executor } = this.#context.database
-    const position = await executor.latestPosition()
+    const position = await executor.positions.latest()
     const isSame = cluster.primary?.incarnation === incarnation && position?.offsetIn(writes!) !== undefined
     if (isSame) await session.wrote(position!)
     else session.causal.doubt(writes, true)

@@ -53,7 +53,7 @@ export function waitForOtherRegions<T extends SqlTypes>(
   connection: SqlHeldConnection<T>,
   statement: ClientStatement<T>,
 ): Promise<void> | undefined {
-  if (!client.statements.executor.hasRegions || isSingleRead(statement, connection)) return undefined
+  if (client.statements.executor.context.regions === undefined || isSingleRead(statement, connection)) return undefined
 
   const { classified, scope, options } = statement
   const arriving = connection.transaction.waitForOtherRegions(classified, sessionOf(scope), options.signal)

@@ -20,7 +20,7 @@ export function rerouteFor<T extends SqlTypes>(
 
   // Without a reason of the engine's, the replica lacks a migration.
   if (client.mayWorkOnPrimary(statement.classified, error)) {
-    return new Reroute(executor.rerouteReasonOf(error, true) ?? 'not-caught-up', error)
+    return new Reroute(executor.context.engine.rerouteReasonOf(error, true) ?? 'not-caught-up', error)
   }
 
   // In an aborted transaction the error only repeats an earlier one.

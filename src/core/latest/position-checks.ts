@@ -1,0 +1,57 @@
+/** Answers questions about positions that arise outside a routed statement. Each one first waits for the request gate. */
+
+import type { EngineNode, Lease } from '../execution/engine.js'
+import type { Fences } from '../execution/fences.js'
+import type { PrimaryAccess } from '../execution/primary-access.js'
+import type { RequestGate } from '../execution/request-gate.js'
+import type { Position } from '../position/position.js'
+import type { Fence } from '../routing/fence.js'
+import type { Session } from '../session/session.js'
+import type { KeptRead, LatestFences } from './latest-fences.js'
+
+interface PositionParts<L extends Lease, N extends EngineNode<L>> {
+  readonly gate: RequestGate<L, N>
+  readonly fences: Fences<L, N>
+  readonly latest: LatestFences<L, N>
+  readonly primary: PrimaryAccess<L, N>
+}
+
+export class PositionChecks<L extends Lease, N extends EngineNode<L>> {
+  readonly #parts: PositionParts<L, N>
+
+  constructor(parts: PositionParts<L, N>) {
+    this.#parts = parts
+  }
+
+  /** A position that includes every commit that was acknowledged before this call. `undefined`: not known. Never rejects. */
+  latest(): Promise<Position | undefined> {
+    return this.#parts.gate.whenReady(undefined, undefined, () => this.#parts.latest.position())
+  }
+
+  /**
+   * Waits until the read's replica has every commit that was acknowledged before this call. Resolves to whether it has. Rejects
+   * only when the read's `signal` aborts.
+   */
+  reachesLatest(read: KeptRead<L>): Promise<boolean> {
+    const waitForPosition = read.isPinned ? () => this.#parts.primary.position(read.signal) : undefined
+    return this.#parts.gate.whenReady(undefined, read.signal, () => this.#parts.latest.reaches(read, waitForPosition))
+  }
+
+  /**
+   * Whether Tidemark knows a position that includes everything that the session's reads must see. `false`: the position
+   * of a write is not known, a write may be lost, or it has not arrived from another region. Never rejects.
+   */
+  isCertain(session: Session): Promise<boolean> {
+    return this.#parts.gate.whenReady(session, undefined, () => this.#parts.fences.isCertain(session))
+  }
+
+  /** The fence of a read that the caller itself sends to the primary. Computing it reports a lost write. */
+  fenceOnPrimary(session: Session): Promise<Fence> {
+    return this.#parts.gate.whenReady(undefined, undefined, async () => this.#parts.fences.onPrimary(session, undefined))
+  }
+
+  /** After a failover, converts `position` to the new primary's log, without writes that may be lost. Never rejects. */
+  keptOf(position: Position): Promise<Position> {
+    return this.#parts.gate.whenReady(undefined, undefined, () => this.#parts.fences.keptOf(position))
+  }
+}

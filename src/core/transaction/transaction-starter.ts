@@ -1,0 +1,107 @@
+/** Chooses the server for a transaction, and takes the connection that the `Transaction` keeps. */
+
+import type { Served } from '../events/outcome.js'
+import type { EngineNode, Lease } from '../execution/engine.js'
+import { type ExecutionContext, type NodeLease, needsOf, type Scope } from '../execution/execution-context.js'
+import { FailoverRetry } from '../execution/failover-retry.js'
+import type { Fences } from '../execution/fences.js'
+import type { PrimaryAccess } from '../execution/primary-access.js'
+import { checkArrived } from '../execution/primary-replaced.js'
+import type { RequestGate } from '../execution/request-gate.js'
+import type { RouteOptions } from '../read/read-options.js'
+import { ladderFor } from '../read/read-request.js'
+import type { Read, ReadAttempt, Reads } from '../read/reads.js'
+import { isBoundToRequest } from '../read/request-order.js'
+import { isForReplicasOnly } from '../routing/replicas-only.js'
+import { Reroute } from '../routing/reroute.js'
+import type { Session } from '../session/session.js'
+import { untilAborted } from '../support/until-aborted.js'
+import { Transaction, type TransactionContext } from './transaction.js'
+import { confirmPrimary, type KeptLease, keepLease } from './transaction-start.js'
+import type { TransactionLink } from './transaction-steps.js'
+
+export interface BeginOptions extends RouteOptions {
+  /** The transaction only reads, so any node that has the session's writes may run it. Default false. */
+  readonly readOnly?: boolean | undefined
+}
+
+interface StarterParts<L extends Lease, N extends EngineNode<L>> extends TransactionContext<L> {
+  readonly context: ExecutionContext<L, N>
+  readonly gate: RequestGate<L, N>
+  readonly fences: Fences<L, N>
+  readonly primary: PrimaryAccess<L, N>
+  readonly reads: Reads<L, N>
+}
+
+export class TransactionStarter<L extends Lease, N extends EngineNode<L>> {
+  readonly #parts: StarterParts<L, N>
+
+  constructor(parts: StarterParts<L, N>) {
+    this.#parts = parts
+  }
+
+  /** See `Executor.begin`. */
+  async begin<K extends L>(scope: Scope, options: BeginOptions, link: TransactionLink<L, K>): Promise<Transaction<L, K>> {
+    const { context, inFlight } = this.#parts
+    const session = typeof scope === 'object' ? scope : undefined
+    const onPrimary = (leased: NodeLease<L>) => new Transaction(this.#parts, link, keepLease(leased, link, inFlight))
+    if (!options.readOnly || scope === 'primary') return onPrimary(await this.#primaryToWrite(session, options))
+
+    const needs = needsOf(scope, options)
+    if (needs.primary === 'only') return onPrimary(await this.#primaryToRead(session!, options))
+
+    const attempt: ReadAttempt<L, KeptLease<L, K>> = async (lease, node, fence) => {
+      // With several servers behind one address, the server's position would have to be checked inside the transaction.
+      // That is too late: the snapshot has been taken by then.
+      if (node.balanced && (fence.kind === 'at' || session?.guarantee === 'monotonic-reads')) {
+        lease.release()
+        throw new Reroute('not-caught-up')
+      }
+
+      const connection = keepLease({ lease, node }, link, inFlight)
+      const isForFloor =
+        fence.floor === 'blocks' && node === context.cluster.primary && session?.causal.floors.leavesSilentPrimary
+      return isForFloor ? confirmPrimary(connection, this.#parts, options.signal) : connection
+    }
+    let releaseSlot: (() => void) | undefined
+    const routing: RouteOptions = { ...options, onMoved: release => (releaseSlot = release) }
+    const { result, outcome } = await this.#route(scope, { needs, options: routing, attempt, isUncounted: true })
+
+    const read = { session, needs, options }
+    return new Transaction(this.#parts, link, result, {
+      outcome,
+      scopes: options.scopes,
+      bookmark: options.bookmark ?? session?.bookmark,
+      isForReplicasOnly: isForReplicasOnly({ on: options.on, ladder: ladderFor(read, context) }),
+      isBoundToRequest: isBoundToRequest(read, context),
+      releaseSlot,
+    })
+  }
+
+  /** A connection for a read-only transaction. The primary needs no fence, but computing it reports a lost write. */
+  #primaryToRead(session: Session, { signal, share }: BeginOptions): Promise<NodeLease<L>> {
+    const retry = new FailoverRetry(this.#parts.failover)
+    const attempt = async (): Promise<NodeLease<L>> => {
+      await untilAborted(Promise.resolve(this.#parts.fences.onPrimary(session, signal)), signal)
+      const leased = await this.#parts.primary.acquireOrWait({ need: 'read', retry, signal, session, share })
+      return leased === undefined ? attempt() : checkArrived(session, leased)
+    }
+    return this.#parts.gate.whenReady(session, signal, attempt)
+  }
+
+  /** Lets the ladder choose the node. `attempt` takes over the connection. */
+  async #route<R>(scope: Scope, wanted: Omit<Read<L, R>, 'session'>): Promise<Served<R>> {
+    const read = { ...wanted, session: typeof scope === 'object' ? scope : undefined, isTransaction: true }
+    const result = await this.#parts.gate.whenReady(read.session, read.options.signal, () => this.#parts.reads.run(read))
+    return { result, outcome: read.outcome! }
+  }
+
+  #primaryToWrite(session: Session | undefined, { signal, share }: BeginOptions): Promise<NodeLease<L>> {
+    const retry = new FailoverRetry(this.#parts.failover)
+    const attempt = async (): Promise<NodeLease<L>> => {
+      const leased = await this.#parts.primary.acquireOrWait({ need: 'write', retry, signal, session, share })
+      return leased === undefined ? attempt() : checkArrived(session, leased)
+    }
+    return this.#parts.gate.whenReady(session, signal, attempt, true)
+  }
+}
