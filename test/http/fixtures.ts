@@ -36,6 +36,8 @@ export function gate(): { readonly opened: Promise<void>; open(): void } {
 }
 
 interface TestDatabaseOptions extends Pick<SessionContext, 'positionAfter'> {
+  /** Makes this one of several writable regions. */
+  readonly region?: string | undefined
   readonly store?: TokenStore
   readonly secret?: string | readonly string[]
   readonly clock?: Clock
@@ -58,7 +60,14 @@ export class TestDatabase implements HttpDatabase<TestSession> {
       clock: options.clock ?? { ...systemClock, wallNow: () => this.#tick() },
     })
     const stored = options.store && new StoredPositions(options.store, systemClock, options.storeTimeoutMs ?? 100)
-    this.#context = { codec: this.codec, clock: options.clock ?? systemClock, stored, positionAfter: options.positionAfter }
+    const regions = options.region === undefined ? {} : { hasRegions: true, region: options.region }
+    this.#context = {
+      ...regions,
+      codec: this.codec,
+      clock: options.clock ?? systemClock,
+      stored,
+      positionAfter: options.positionAfter,
+    }
   }
 
   /** No two tokens are issued in the same millisecond: answers that cross the network are further apart than calls in a test. */
