@@ -24,6 +24,14 @@ export const PAGES = {
   engine: { title: 'Writing an engine', subpaths: ['engine'] },
 }
 
+/** The core's classes that `tidemark/engine` exports, with the members that are meant for engines. The others are not shown. */
+export const ENGINE_MEMBERS = {
+  Cluster: ['node', 'observe'],
+  Database: ['constructor', 'executor', 'sessions', 'start', 'close', 'status', 'stats'],
+  Executor: ['context', 'read', 'write', 'begin'],
+  Node: ['id', 'role', 'incarnation', 'connectionsFor'],
+}
+
 /** The pages in docs/reference that are not generated, with their titles. */
 export const HANDWRITTEN = {
   'errors.md': 'Errors and warnings',

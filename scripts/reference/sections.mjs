@@ -2,8 +2,9 @@
 import { ts } from 'ts-morph'
 import { labelOf } from './links.mjs'
 import { commentOf, inline, proseOf } from './markdown.mjs'
-import { isNamedAsOptions, optionSections, optionTables } from './option-tables.mjs'
-import { checker, declarationOf, inheritedMembers, isInternal, isMethod, isOurs, publicMembers } from './program.mjs'
+import { isNamedAsOptions, optionSections, optionTables, problems } from './option-tables.mjs'
+import { ENGINE_MEMBERS } from './pages.mjs'
+import { checker, declarationOf, inheritedMembers, isInternal, isMethod, isOurs, publicMembers, ROOT } from './program.mjs'
 import { codeOf, parametersOf, signatureOf, stringValuesOf, textOf, typeTextOf } from './signatures.mjs'
 
 export function functionSection({ name, symbol }, exported) {
@@ -18,7 +19,7 @@ export function functionSection({ name, symbol }, exported) {
 
 export function classSection({ name, symbol }, exported) {
   const declaration = symbol.declarations.find(ts.isClassDeclaration)
-  const members = [...publicMembers(declaration), ...inheritedMembers(symbol)]
+  const members = shownMembers(symbol, [...publicMembers(declaration), ...inheritedMembers(symbol)])
   const fields = members.filter(member => !isMethod(member)).map(member => memberLine(member, symbol))
   const parameters = members.flatMap(member => [...(member.parameters ?? [])])
   return [
@@ -28,6 +29,17 @@ export function classSection({ name, symbol }, exported) {
     ...methodSections(name, members.filter(isMethod), symbol),
     ...optionSections(parameters, exported),
   ]
+}
+
+function shownMembers(symbol, members) {
+  const isCore = symbol.declarations[0].getSourceFile().fileName.startsWith(`${ROOT}src/core/`)
+  const names = isCore ? ENGINE_MEMBERS[symbol.name] : undefined
+  if (names === undefined) return members
+
+  const nameOf = member => member.name?.getText() ?? 'constructor'
+  const missing = names.filter(name => !members.map(nameOf).includes(name))
+  for (const name of missing) problems.add(`scripts/reference/pages.mjs lists ${symbol.name}.${name}, which does not exist`)
+  return members.filter(member => names.includes(nameOf(member)))
 }
 
 export function typeSection({ name, symbol }, exported) {

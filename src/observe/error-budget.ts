@@ -25,7 +25,7 @@ export interface Objective {
 }
 
 /** The defaults of an {@link Objective}. */
-export const OBJECTIVE_DEFAULTS: Required<Objective> = Object.freeze({
+const OBJECTIVE_DEFAULTS: Required<Objective> = Object.freeze({
   violations: 1e-6,
   addedLatencyP99Ms: 20,
   regionLagMs: 1_000,
@@ -48,7 +48,7 @@ export interface Alert {
 }
 
 export interface ErrorBudgetOptions {
-  /** The limits to watch. Default: {@link OBJECTIVE_DEFAULTS}. */
+  /** The limits to watch. Default: those that {@link Objective} names. */
   readonly objective?: Objective
   /**
    * Called when an alert fires, changes severity or resolves, like the `tidemark:alert` event. Errors that it throws are

@@ -42,6 +42,11 @@ test.each([
   expect(readFileSync(join(FOLDER, page), 'utf8')).toContain(text)
 })
 
+test("of the core's classes, only the members for engines are shown", () => {
+  const page = readFileSync(join(FOLDER, 'engine.md'), 'utf8')
+  expect(page.match(/^#### Cluster\..*/gm)?.sort()).toEqual(['#### Cluster.node()', '#### Cluster.observe()'])
+})
+
 test('no row states its default twice, and a shared option is described once', () => {
   const lines = readdirSync(FOLDER).flatMap(page => readFileSync(join(FOLDER, page), 'utf8').split('\n'))
   const rows = lines.filter(line => line.startsWith('| `'))

@@ -1,11 +1,8 @@
 /** What a browser gets after its token cookies have expired, on simulated servers: failovers, outages and regions. */
 import { describe, expect, test } from 'vitest'
-import {
-  SimulatedCluster,
-  type SimulatedDatabase,
-  type SimulatedSession,
-  simulatedDatabase,
-} from '../../proof/simulated/index.js'
+import { SimulatedCluster } from '../../proof/simulated/cluster.js'
+import { type SimulatedDatabase, simulatedDatabase } from '../../proof/simulated/simulated-database.js'
+import type { SimulatedSession } from '../../proof/simulated/simulated-session.js'
 import { NotReadyError, notReady } from '../../src/core/routing/degrade.js'
 import { primary } from '../../src/core/routing/primary.js'
 import { replica } from '../../src/core/routing/replica.js'

@@ -111,10 +111,8 @@ async function pack() {
   const files = JSON.parse(stdout)[0].files.map(({ path }) => `./${path}`)
   const targets = Object.values(exports).flatMap(target => (typeof target === 'string' ? target : Object.values(target)))
   const missing = [...targets, ...Object.values(bin), './LICENSE', './README.md'].filter(path => !files.includes(path))
-  // Source maps would lead to sources that are not in the package. The virtual clock is for this project's own tests.
-  const foreign = files.filter(path =>
-    /^\.\/dist\/.*\.test\.|\.map$|^\.\/(src\/|test\/|bench\/(?!README))|virtual-clock/.test(path),
-  )
+  // Source maps would lead to sources that are not in the package. Of dist, users need only the bundles.
+  const foreign = files.filter(path => /\.map$|^\.\/(dist\/(?!bundle\/)|src\/|test\/|(bench|proof)\/(?!README))/.test(path))
   if (missing.length + foreign.length > 0) throw new Error(`missing: ${missing.join(', ')}; not wanted: ${foreign.join(', ')}`)
 }
 

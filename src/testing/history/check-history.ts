@@ -28,11 +28,11 @@ const OPTIONS: Kinds<CheckOptions> = {
   maxViolationsPerRule: { expected: 'a number of at least 0', fits: value => typeof value === 'number' && value >= 0 },
 }
 
-export const CHECK_DEFAULTS = Object.freeze({ maxViolationsPerRule: 5 })
+const CHECK_DEFAULTS = Object.freeze({ maxViolationsPerRule: 5 })
 
 /**
  * Checks a history: a record of clients' requests, the answers, and their times. Reports whether the history keeps
- * the session guarantees (Terry et al. 1994) and the other rules in `RULE_NAMES`. The check knows nothing of routing.
+ * the session guarantees (Terry et al. 1994) and the other rules in {@link RuleName}. The check knows nothing of routing.
  * Its time and memory grow linearly with the history.
  *
  * Each reported violation is certain, unless a second failover has brought a lost write back.

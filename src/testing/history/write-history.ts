@@ -4,7 +4,7 @@ import { pipeline } from 'node:stream/promises'
 import type { HistoryRecord } from './record.js'
 
 /** A record as a line of a file, with the line end. */
-export function formatRecord(record: HistoryRecord): string {
+function formatRecord(record: HistoryRecord): string {
   return `${JSON.stringify(record)}\n`
 }
 

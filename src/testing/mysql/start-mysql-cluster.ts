@@ -11,7 +11,7 @@ import { locateProgram } from './mysql-program.js'
 import { checkSettings, type MysqlEnvironment } from './mysql-server.js'
 
 /** The defaults of `startMysqlCluster`. */
-export const MYSQL_CLUSTER_DEFAULTS = Object.freeze({
+const MYSQL_CLUSTER_DEFAULTS = Object.freeze({
   ...CLUSTER_DEFAULTS,
   flavor: 'mysql',
   apply: 'serial',

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { Cookie, CookieJar } from 'tough-cookie'
 import { vi } from 'vitest'
-import type { SimulatedSession } from '../../../proof/simulated/index.js'
+import type { SimulatedSession } from '../../../proof/simulated/simulated-session.js'
 import type { Outcome } from '../../../src/core/events/outcome.js'
 import { TidemarkError } from '../../../src/core/support/errors.js'
 import { LATE_WRITES_MS, MINUTE, type Request, type Site, SOCKET_WRITES_MS } from './site.js'

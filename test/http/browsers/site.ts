@@ -1,14 +1,11 @@
 /** An application with several processes on simulated servers. Everything about it follows from the seed. */
 
-import {
-  type ProcessClock,
-  type Random,
-  SimulatedCluster,
-  type SimulatedDatabase,
-  type SimulatedSession,
-  Simulation,
-  simulatedDatabase,
-} from '../../../proof/simulated/index.js'
+import { SimulatedCluster } from '../../../proof/simulated/cluster.js'
+import type { ProcessClock } from '../../../proof/simulated/process-clock.js'
+import type { Random } from '../../../proof/simulated/random.js'
+import { type SimulatedDatabase, simulatedDatabase } from '../../../proof/simulated/simulated-database.js'
+import type { SimulatedSession } from '../../../proof/simulated/simulated-session.js'
+import { Simulation } from '../../../proof/simulated/simulation.js'
 import { primary } from '../../../src/core/routing/primary.js'
 import { replica } from '../../../src/core/routing/replica.js'
 import { tokenExchange } from '../../../src/http/exchange.js'
