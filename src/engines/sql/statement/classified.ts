@@ -9,7 +9,7 @@ export interface SqlStatement extends StatementFacts {
   /** Whether the text leaves state on its connection: a setting, a lock, a temporary table. True in doubt. */
   readonly leavesState: boolean
   /**
-   * @internal Whether the text's only purpose is state that a reset removes, such as a setting, a lock or a temporary table.
+   * Whether the text's only purpose is state that a reset removes, such as a setting, a lock or a temporary table.
    * Code that it calls does not count. Default false.
    */
   readonly onlyLeavesState?: boolean | undefined
