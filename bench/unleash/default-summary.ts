@@ -1,9 +1,13 @@
 /** Formats the default's rows of a result of `unleash`, for the README and docs/performance.md. */
 import { percent, table } from '../markdown.mjs'
+import { median } from '../measure.mjs'
 import { lagOf } from '../relief/tables.mjs'
+import { isSaturated } from '../saturation.mjs'
 import { DEFAULT, PLAIN } from './modes.js'
-import { currentRows, LAGS_MS, PHASES, type Phase, type Result, type Row } from './result.js'
+import { currentRows, LAGS_MS, PHASES, type Phase, type Result, type Row, type Sample } from './result.js'
 import { COLUMNS, roundsOf } from './tables.js'
+
+const samplesOf = ({ turns }: Result): Sample[] => turns.flatMap(turn => PHASES.map(phase => turn[phase]))
 
 function defaultRow(result: Result, phase: Phase): Row {
   const row = currentRows(result, phase).find(({ mode }) => mode === DEFAULT)
@@ -13,13 +17,16 @@ function defaultRow(result: Result, phase: Phase): Row {
 
 /** The README's sentence. It also gives the spike, where the default saves nothing, and admits a missed write. */
 export function defaultSentence(result: Result): string {
-  const cpuAt = (phase: Phase) => `${percent(defaultRow(result, phase).primary.median)} at ${lagOf(LAGS_MS[phase])}`
+  const cpuAt = (phase: Phase) => defaultRow(result, phase).primary.median
+  const savingAt = (phase: Phase) => `by ${percent(1 - cpuAt(phase))} at ${lagOf(LAGS_MS[phase])}`
+  const run = `${roundsOf(result.rounds)}${isSaturated(samplesOf(result)) ? ' on a saturated machine' : ''}`
   const missed = PHASES.reduce((sum, phase) => sum + defaultRow(result, phase).missed, 0)
   const writes = missed === 0 ? '' : ` Users missed ${missed} of their own writes.`
 
   return [
-    'In [our benchmark](docs/performance.md#the-default) of Unleash, an open source feature flag server, with one replica and the default guarantee,',
-    `**the primary's CPU was ${cpuAt('minimal')}, and ${cpuAt('low')},** compared with using no replica. It was ${cpuAt('spike')}.${writes}`,
+    'In [our benchmark](docs/performance.md#the-default) of Unleash, an open source feature flag server, the default guarantee with one replica',
+    `**cut the primary's CPU ${savingAt('minimal')}, and ${savingAt('low')}** (${run}).`,
+    `At ${lagOf(LAGS_MS.spike)}, the primary used ${percent(cpuAt('spike'))} of the CPU that it needs without Tidemark.${writes}`,
   ].join('\n')
 }
 
@@ -34,10 +41,10 @@ export function conditions(result: Result): string {
   const plain = PHASES.flatMap(phase => currentRows(result, phase).filter(({ mode }) => mode === PLAIN))
   const lowest = Math.min(...plain.map(({ primary }) => primary.min))
   const highest = Math.max(...plain.map(({ primary }) => primary.max))
-  const busy = result.turns.flatMap(turn => PHASES.map(phase => turn[phase].busy))
+  const busy = median(samplesOf(result).map(sample => sample.busy))
 
   return [
-    `The figures come from ${roundsOf(result.rounds)}, in which the turns without a replica measured ${percent(lowest)} to ${percent(highest)}.`,
-    `The machine was ${percent(Math.min(...busy))} to ${percent(Math.max(...busy))} busy, including any other programs.`,
+    `In ${roundsOf(result.rounds)}, the primary's CPU without a replica ranged from ${percent(lowest)} to ${percent(highest)}.`,
+    `The machine was ${percent(busy)} busy, including any other programs.`,
   ].join('\n')
 }

@@ -37,13 +37,13 @@ test("the chart has the control and the library's modes, with the default first,
 })
 
 test("the default's summaries have its figure at each lag, the noise, and a missed write", () => {
-  const own = { ...turn(DEFAULT, { primaryCpu: 100 }), minimal: { ...USUAL, primaryCpu: 60, busy: 0.9 } }
+  const own = { ...turn(DEFAULT, { primaryCpu: 100 }), minimal: { ...USUAL, primaryCpu: 60 } }
   const plain = [turn(PLAIN, { primaryCpu: 180 }), turn(PLAIN, { primaryCpu: 220 })]
   const resultOf = (...turns: Turn[]) => ({ rounds: 1, turns: [...plain, ...turns] }) as unknown as Result
 
-  expect(defaultSentence(resultOf(own))).toMatch(/30 % at 1 ms lag, and 50 % at 10 ms lag.* 100 % at 2 s lag\.$/)
+  expect(defaultSentence(resultOf(own))).toMatch(/by 70 % at 1 ms lag, and by 50 % at 10 ms lag.*\(one round\).* used 100 %/s)
   expect(defaultSentence(resultOf({ ...own, spike: { ...USUAL, missed: 2 } }))).toMatch(/missed 2 of their own writes\.$/)
-  expect(defaultTable(resultOf(own))).toMatch(/10 ms lag +\| +50 % .*one round.* 90 % to 110 %.* 40 % to 90 % busy/s)
+  expect(defaultTable(resultOf(own))).toMatch(/10 ms lag +\| +50 % .*one round.* 90 % to 110 %.* 40 % busy/s)
   expect(() => defaultSentence(resultOf(turn('sessions')))).toThrow('--only default')
 })
 
