@@ -275,6 +275,7 @@ test('what the engines share is in folders, each of which uses only those before
 test.each([
   ['engines/postgres', POSTGRES_FOLDERS],
   ['proxy/client', ['state', 'route']],
+  ['orm/attach', ['contract', 'settings', 'hooks', 'readers', 'engines']],
 ])('each folder of %s uses only those before it', (parent, names) => {
   const folders = names.map(name => `${parent}/${name}`)
   const inside = files.filter(file => dirname(file).startsWith(`${parent}/`))

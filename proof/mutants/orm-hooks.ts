@@ -14,7 +14,7 @@ export const ORM_HOOK_MUTANTS: readonly SourceMutant[] = [
       PATCH,
     ],
   ]),
-  ...mutantsOf('src/orm/attach/ignored-hooks.ts', [
+  ...mutantsOf('src/orm/attach/hooks/ignored-hooks.ts', [
     ['late-patch-is-not-logged', 'method.owner[method.name] === method.original', 'method.original !== undefined', HOOK],
   ]),
   ...mutantsOf('src/orm/attach/lifecycle.ts', [

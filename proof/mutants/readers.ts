@@ -19,7 +19,7 @@ export const READERS_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/orm/attach/attachment.ts', [
     ['reader-writes', 'return this.#engine.checkOut(db.replica.pool)', 'return this.#engine.checkOut(db.eventual.pool)', REFUSAL],
   ]),
-  ...mutantsOf('src/orm/attach/readers.ts', [
+  ...mutantsOf('src/orm/attach/readers/readers.ts', [
     ['reader-with-other-database', 'if (refusal !== undefined) throw refusal', '', REFUSAL],
     ['reader-gets-first-hooks', 'return named ?? this.#firstReader', 'return this.#firstReader', SEVERAL],
     ['primary-gets-readers-hooks', "if (sideOfNode(node) === 'primary') return this.#writer", '', SEVERAL],

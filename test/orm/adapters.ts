@@ -2,7 +2,7 @@
 import knex from 'knex'
 import { QueryTypes, Sequelize } from 'sequelize'
 import { DataSource } from 'typeorm'
-import type { AttachedDatabase, AttachOptions } from '../../src/orm/attach/options.js'
+import type { AttachedDatabase, AttachOptions } from '../../src/orm/attach/contract/options.js'
 import { attach as attachKnex } from '../../src/orm/knex/index.js'
 import { attach as attachSequelize } from '../../src/orm/sequelize/index.js'
 import { attach as attachTypeorm } from '../../src/orm/typeorm/index.js'

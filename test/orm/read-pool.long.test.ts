@@ -2,7 +2,7 @@
 import { ConnectionAcquireTimeoutError, QueryTypes, Sequelize } from 'sequelize'
 import { DataSource } from 'typeorm'
 import { describe, expect, onTestFinished, test } from 'vitest'
-import type { AttachedDatabase, AttachOptions } from '../../src/orm/attach/options.js'
+import type { AttachedDatabase, AttachOptions } from '../../src/orm/attach/contract/options.js'
 import { attach as attachSequelize } from '../../src/orm/sequelize/index.js'
 import { attach as attachTypeorm } from '../../src/orm/typeorm/index.js'
 import { describeEachEngine, expectOnReplica, inSession, newId, REPLICA, type Servers, WHERE } from './servers.js'

@@ -1,6 +1,6 @@
 /** A primary and a replica of either engine. The replica is paused, so `SELECT node FROM here` tells which has answered. */
 import { afterAll, beforeAll, describe, expect } from 'vitest'
-import type { AttachedDatabase, AttachOptions } from '../../src/orm/attach/options.js'
+import type { AttachedDatabase, AttachOptions } from '../../src/orm/attach/contract/options.js'
 import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.js'
 import { NEVER_STUCK, SECRET } from '../support/database.js'
 import { describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'

@@ -2,7 +2,7 @@
 import { createServer } from 'node:http'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { readYourWrites } from '../../src/http/node.js'
-import type { AttachOptions } from '../../src/orm/attach/options.js'
+import type { AttachOptions } from '../../src/orm/attach/contract/options.js'
 import { Browser } from '../examples/browser.js'
 import { closing, listening, running } from '../http/apps/app.js'
 import { ADAPTERS } from './adapters.js'

@@ -1,7 +1,7 @@
 import { ConfigurationError } from '../../core/support/errors.js'
 import type { Attachment } from './attachment.js'
-import type { Checked, Named } from './instances.js'
-import type { AttachOptions } from './options.js'
+import type { AttachOptions } from './contract/options.js'
+import type { Checked, Named } from './readers/instances.js'
 
 const claims = new WeakMap<object, Attachment | 'attaching'>()
 

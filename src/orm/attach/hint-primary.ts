@@ -1,5 +1,5 @@
 import { copyInstance } from '../../core/support/copy-instance.js'
-import type { Connection } from './orm-engine.js'
+import type { Connection } from './contract/orm-engine.js'
 
 const HINT = '/* tidemark: primary */ '
 

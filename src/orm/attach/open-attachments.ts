@@ -2,11 +2,11 @@
 import { ConfigurationError } from '../../core/support/errors.js'
 import { whenStarted } from '../../engines/sql/database.js'
 import { Attachment, query } from './attachment.js'
-import type { Named } from './instances.js'
+import type { Member } from './contract/member.js'
+import type { AttachedDatabase, AttachOptions } from './contract/options.js'
+import type { Connection, OrmEngine, OrmSettings } from './contract/orm-engine.js'
 import { Lifecycle } from './lifecycle.js'
-import type { Member } from './member.js'
-import type { AttachedDatabase, AttachOptions } from './options.js'
-import type { Connection, OrmEngine, OrmSettings } from './orm-engine.js'
+import type { Named } from './readers/instances.js'
 
 export interface Opening extends Named {
   readonly settings: OrmSettings

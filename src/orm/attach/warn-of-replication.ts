@@ -1,7 +1,7 @@
 import { isTokenless } from '../../core/token/history.js'
 import { guaranteeOf } from '../../engines/sql/default-guarantee.js'
 import type { Attachment } from './attachment.js'
-import type { AttachOptions } from './options.js'
+import type { AttachOptions } from './contract/options.js'
 
 const GUIDE = 'See docs/two-pools.md'
 const DRY_RUN = 'The dry run moves all of them to the primary, so start with one process. '

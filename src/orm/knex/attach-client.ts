@@ -1,6 +1,6 @@
 import { claim } from '../attach/attach-once.js'
 import type { Attachment } from '../attach/attachment.js'
-import type { OrmEngine } from '../attach/orm-engine.js'
+import type { OrmEngine } from '../attach/contract/orm-engine.js'
 import { checkPoolConfig } from './check-knex.js'
 import { extendClient } from './extend-client.js'
 import type { KnexClient, KnexConfig, TarnPool, ToKnexError } from './internals.js'

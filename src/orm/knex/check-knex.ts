@@ -1,7 +1,7 @@
 import { ConfigurationError } from '../../core/support/errors.js'
 import { loadedModules } from '../../core/support/loaded-modules.js'
-import { ownersOf } from '../attach/original-methods.js'
-import { cannotCarryOver, checkMembers } from '../attach/refusal.js'
+import { cannotCarryOver, checkMembers } from '../attach/contract/refusal.js'
+import { ownersOf } from '../attach/hooks/original-methods.js'
 import type { KnexClient, KnexConfig, TarnPool } from './internals.js'
 
 const SUPPORTED = 'Knex 2.4 to 3.x'

@@ -1,6 +1,6 @@
 import { copyInstance } from '../../core/support/copy-instance.js'
-import { CLOSED_BY_TIDEMARK, type IgnoredHook, PATCH_LATER, patchesOf, SETS_UP } from '../attach/ignored-hooks.js'
-import { isDefinedIn, ownersOf } from '../attach/original-methods.js'
+import { CLOSED_BY_TIDEMARK, type IgnoredHook, PATCH_LATER, patchesOf, SETS_UP } from '../attach/hooks/ignored-hooks.js'
+import { isDefinedIn, ownersOf } from '../attach/hooks/original-methods.js'
 import type { KnexClient, TarnPool } from './internals.js'
 
 /** `pool-events.ts` emits tarn's other events. */

@@ -1,4 +1,4 @@
-import { ownersOf } from '../attach/original-methods.js'
+import { ownersOf } from '../attach/hooks/original-methods.js'
 import type { KnexClient, TarnPool } from './internals.js'
 
 /**

@@ -4,7 +4,7 @@
  * or after `attach()`, and may use any member of the driver's client.
  */
 import { haveSameItems } from '../../core/support/same-items.js'
-import { isDefinedIn, ownersOf } from '../attach/original-methods.js'
+import { isDefinedIn, ownersOf } from '../attach/hooks/original-methods.js'
 import type { KnexClient, KnexRunner } from './internals.js'
 
 const CLIENT_METHODS = ['acquireConnection', '_query']

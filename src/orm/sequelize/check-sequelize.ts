@@ -1,5 +1,5 @@
 import { ConfigurationError } from '../../core/support/errors.js'
-import { cannotCarryOver } from '../attach/refusal.js'
+import { cannotCarryOver } from '../attach/contract/refusal.js'
 import type { Sequelize } from './internals.js'
 
 /** Throws {@link ConfigurationError} if the adapter cannot take the instance over. */

@@ -1,5 +1,5 @@
 import { EventEmitter } from 'node:events'
-import type { DriverOptions } from '../attach/orm-engine.js'
+import type { DriverOptions } from '../attach/contract/orm-engine.js'
 import type { ConnectionManager, ServerConfig } from './internals.js'
 
 export interface RecordedConnect {

@@ -1,6 +1,13 @@
 import { copyInstance } from '../../core/support/copy-instance.js'
-import { CLOSED_BY_TIDEMARK, type IgnoredHook, laterPatchesOf, PATCH_LATER, patchesOf, SETS_UP } from '../attach/ignored-hooks.js'
-import { isDefinedIn, ownersOf } from '../attach/original-methods.js'
+import {
+  CLOSED_BY_TIDEMARK,
+  type IgnoredHook,
+  laterPatchesOf,
+  PATCH_LATER,
+  patchesOf,
+  SETS_UP,
+} from '../attach/hooks/ignored-hooks.js'
+import { isDefinedIn, ownersOf } from '../attach/hooks/original-methods.js'
 import { type Pool, primaryPoolOf, type Sequelize } from './internals.js'
 
 const RETURNING_METHODS = ['release', 'destroy']

@@ -1,9 +1,9 @@
 import { separatePoolOf } from '../../engines/sql/connections/separate-pools.js'
 import { query } from '../attach/attachment.js'
-import { type OtherServer, withCurrentLogin } from '../attach/current-login.js'
-import type { Connection, DriverOptions, OrmEngine, OrmSettings } from '../attach/orm-engine.js'
-import { cannotCarryOver, checkMembers } from '../attach/refusal.js'
-import { timerMs } from '../attach/timer-ms.js'
+import type { Connection, DriverOptions, OrmEngine, OrmSettings } from '../attach/contract/orm-engine.js'
+import { cannotCarryOver, checkMembers } from '../attach/contract/refusal.js'
+import { type OtherServer, withCurrentLogin } from '../attach/settings/current-login.js'
+import { timerMs } from '../attach/settings/timer-ms.js'
 import type { Sequelize, ServerConfig, ServerPool } from './internals.js'
 import { recordConnect } from './record-connect.js'
 

@@ -8,9 +8,9 @@ import type { Lease } from '../../core/execution/engine.js'
 import { systemClock } from '../../core/support/clock.js'
 import { settleWithin } from '../../core/support/settle-within.js'
 import type { Attachment } from '../attach/attachment.js'
-import { onNode } from '../attach/on-node.js'
-import type { AttachedNode, Connection } from '../attach/orm-engine.js'
-import { wrapMethod } from '../attach/wrap-method.js'
+import type { AttachedNode, Connection } from '../attach/contract/orm-engine.js'
+import { wrapMethod } from '../attach/hooks/wrap-method.js'
+import { onNode } from '../attach/readers/on-node.js'
 import { type PostgresManager, primaryPoolOf } from './internals.js'
 
 const MAX_WAIT_MS = 5_000

@@ -5,9 +5,10 @@
  * anyway, but Tidemark refuses a released connection, which may have another user by then. So the connection goes back only after
  * the started queries. `release()` itself does not wait for them, because its caller may have given up on a slow one.
  */
+
+import type { Connection } from '../attach/contract/orm-engine.js'
 import { hintPrimary } from '../attach/hint-primary.js'
-import type { Connection } from '../attach/orm-engine.js'
-import { wrapMethod } from '../attach/wrap-method.js'
+import { wrapMethod } from '../attach/hooks/wrap-method.js'
 import type { QueryRunner } from './internals.js'
 
 /** These go to the primary anyway, so their text stays as it is. */

@@ -1,5 +1,5 @@
 import { ConfigurationError } from '../../core/support/errors.js'
-import { checkMembers } from '../attach/refusal.js'
+import { checkMembers } from '../attach/contract/refusal.js'
 import { type DataSource, type DriverAccess, type Routing, SUPPORTED } from './internals.js'
 
 /** Throws {@link ConfigurationError} if the adapter cannot take the data source over. */

@@ -5,8 +5,8 @@
 
 import { EventEmitter } from 'node:events'
 import { setImmediate } from '../../core/support/timers.js'
-import { type IgnoredHook, ownPatchOf } from '../attach/ignored-hooks.js'
-import { wrapMethod } from '../attach/wrap-method.js'
+import { type IgnoredHook, ownPatchOf } from '../attach/hooks/ignored-hooks.js'
+import { wrapMethod } from '../attach/hooks/wrap-method.js'
 import type { OwnPool } from './internals.js'
 
 /** `once()` calls `on()`. */

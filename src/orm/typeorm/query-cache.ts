@@ -7,7 +7,7 @@
  */
 import { fastest } from '../../core/routing/fastest.js'
 import type { Attachment } from '../attach/attachment.js'
-import { wrapMethod } from '../attach/wrap-method.js'
+import { wrapMethod } from '../attach/hooks/wrap-method.js'
 import type { QueryResultCache, QueryRunner } from './internals.js'
 
 /** The caller's own ladder may accept stale rows. */

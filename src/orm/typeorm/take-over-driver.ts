@@ -1,7 +1,7 @@
 import type { Attachment } from '../attach/attachment.js'
-import { type IgnoredHook, laterPatchesOf, SETS_UP, watchHooks } from '../attach/ignored-hooks.js'
-import type { ReadSettings } from '../attach/member.js'
-import { wrapMethod } from '../attach/wrap-method.js'
+import type { ReadSettings } from '../attach/contract/member.js'
+import { type IgnoredHook, laterPatchesOf, SETS_UP, watchHooks } from '../attach/hooks/ignored-hooks.js'
+import { wrapMethod } from '../attach/hooks/wrap-method.js'
 import { earlierPatchesOf, handOverPool } from './hand-over-pool.js'
 import type { Driver, DriverAccess, OwnPool } from './internals.js'
 

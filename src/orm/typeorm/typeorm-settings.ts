@@ -1,4 +1,4 @@
-import type { OrmEngine, OrmSettings } from '../attach/orm-engine.js'
+import type { OrmEngine, OrmSettings } from '../attach/contract/orm-engine.js'
 import type { Credentials, Driver, DriverAccess } from './internals.js'
 
 /** TypeORM uses the driver's own pool, so its limits are among the driver's options. */

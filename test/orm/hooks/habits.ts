@@ -2,7 +2,7 @@
 import { AsyncResource } from 'node:async_hooks'
 import type { EventEmitter } from 'node:events'
 import { describe, expect, onTestFinished, test } from 'vitest'
-import type { Connection } from '../../../src/orm/attach/orm-engine.js'
+import type { Connection } from '../../../src/orm/attach/contract/orm-engine.js'
 import { expectOnReplica, newId, type Servers } from '../servers.js'
 import type { Hook, HookTable } from './hook-table.js'
 

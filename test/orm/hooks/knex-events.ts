@@ -2,7 +2,7 @@
 import { type EventEmitter, once } from 'node:events'
 import type { Knex } from 'knex'
 import { expect, onTestFinished, test } from 'vitest'
-import type { Connection } from '../../../src/orm/attach/orm-engine.js'
+import type { Connection } from '../../../src/orm/attach/contract/orm-engine.js'
 import { inSession, newId, type Servers } from '../servers.js'
 import type { HookTable } from './hook-table.js'
 

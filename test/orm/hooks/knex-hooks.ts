@@ -1,5 +1,5 @@
 import knex, { type Knex } from 'knex'
-import type { Connection } from '../../../src/orm/attach/orm-engine.js'
+import type { Connection } from '../../../src/orm/attach/contract/orm-engine.js'
 import { attach } from '../../../src/orm/knex/index.js'
 import type { Servers } from '../servers.js'
 import { always, type Hook, type HookTable, onArgument, onEvent, onResult, patch, type Use } from './hook-table.js'

@@ -1,6 +1,6 @@
 /** A lost write fails a listener's statement before it reaches a server, which cannot happen with a plain pool. */
 import { describe, expect, onTestFinished, test } from 'vitest'
-import type { Connection } from '../../../src/orm/attach/orm-engine.js'
+import type { Connection } from '../../../src/orm/attach/contract/orm-engine.js'
 import { inSession, newId, REPLICA, useServers } from '../servers.js'
 import type { HookTable } from './hook-table.js'
 import { knexHooks } from './knex-hooks.js'

@@ -1,6 +1,6 @@
 /** Hooks that save a round trip: they remember each connection's tenant by its id, and set only a different one. */
 import { expect, onTestFinished, test } from 'vitest'
-import type { Connection } from '../../../src/orm/attach/orm-engine.js'
+import type { Connection } from '../../../src/orm/attach/contract/orm-engine.js'
 import type { Servers } from '../servers.js'
 import type { HookTable } from './hook-table.js'
 

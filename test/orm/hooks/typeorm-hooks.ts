@@ -1,5 +1,5 @@
 import { DataSource } from 'typeorm'
-import type { Connection } from '../../../src/orm/attach/orm-engine.js'
+import type { Connection } from '../../../src/orm/attach/contract/orm-engine.js'
 import { attach } from '../../../src/orm/typeorm/index.js'
 import { REPLICA, type Servers } from '../servers.js'
 import { always, type Hook, type HookTable, onEvent, onResult, patch, type Use } from './hook-table.js'

@@ -1,6 +1,6 @@
-import { loginProviders } from '../../engines/sql/connections/login-providers.js'
-import type { DriverOptions } from './orm-engine.js'
-import { cannotCarryOver } from './refusal.js'
+import { loginProviders } from '../../../engines/sql/connections/login-providers.js'
+import type { DriverOptions } from '../contract/orm-engine.js'
+import { cannotCarryOver } from '../contract/refusal.js'
 
 /** Tidemark tracks each server by its address, so these can change only when the ORM reconnects. */
 const DESTINATION = ['host', 'port', 'socketPath', 'database']

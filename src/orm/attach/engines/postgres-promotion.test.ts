@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { AttachOptions } from './options.js'
+import type { AttachOptions } from '../contract/options.js'
 import { withPromotableReplicas } from './postgres-promotion.js'
 
 const READ_ONLY = '-c default_transaction_read_only=on'

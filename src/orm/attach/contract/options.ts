@@ -1,12 +1,12 @@
 /** The public types of the adapters. They name no driver, because an application has the types of only one. */
-import type { NodeStatus } from '../../core/database/node-status.js'
-import type { TokenStore } from '../../core/store/token-store.js'
-import type { AuthorityFunction, MonitorOptions, SqlConfig, SqlNodeOptions } from '../../engines/sql/config.js'
-import type { SqlDatabase } from '../../engines/sql/database.js'
-import type { DatabaseTypes } from '../../engines/sql/dialect.js'
-import type { QueryOptions } from '../../engines/sql/options/session-options.js'
-import type { SessionTypes, SqlSession } from '../../engines/sql/session.js'
-import type { CanarySession } from '../../engines/sql/tables/canary.js'
+import type { NodeStatus } from '../../../core/database/node-status.js'
+import type { TokenStore } from '../../../core/store/token-store.js'
+import type { AuthorityFunction, MonitorOptions, SqlConfig, SqlNodeOptions } from '../../../engines/sql/config.js'
+import type { SqlDatabase } from '../../../engines/sql/database.js'
+import type { DatabaseTypes } from '../../../engines/sql/dialect.js'
+import type { QueryOptions } from '../../../engines/sql/options/session-options.js'
+import type { SessionTypes, SqlSession } from '../../../engines/sql/session.js'
+import type { CanarySession } from '../../../engines/sql/tables/canary.js'
 
 /** On PostgreSQL, a `pg.Pool` is an address too. */
 type Address = string | NodeOptions | { readonly totalCount: number }

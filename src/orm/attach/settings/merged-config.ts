@@ -1,10 +1,10 @@
-import { isObject } from '../../core/support/describe-value.js'
-import { ConfigurationError } from '../../core/support/errors.js'
-import { READER_OPTIONS } from '../../engines/sql/connections/separate-pools.js'
-import { REPLACES_READ_POOL } from '../../engines/sql/pool/read-pool.js'
+import { isObject } from '../../../core/support/describe-value.js'
+import { ConfigurationError } from '../../../core/support/errors.js'
+import { READER_OPTIONS } from '../../../engines/sql/connections/separate-pools.js'
+import { REPLACES_READ_POOL } from '../../../engines/sql/pool/read-pool.js'
+import type { AttachOptions } from '../contract/options.js'
+import type { DriverOptions, OrmSettings } from '../contract/orm-engine.js'
 import { keepsRouting } from './kept-routing.js'
-import type { AttachOptions } from './options.js'
-import type { DriverOptions, OrmSettings } from './orm-engine.js'
 
 /** These options lead to one server. All others, such as the login and TLS, apply to replicas too. */
 const ADDRESS = ['host', 'port', 'socketPath', 'stream']

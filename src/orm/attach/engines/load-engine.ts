@@ -1,4 +1,4 @@
-import type { OrmEngine } from './orm-engine.js'
+import type { OrmEngine } from '../contract/orm-engine.js'
 
 /** Loads the code of one engine only. `driver` is the ORM's own copy, which has the application's type parsers and defaults. */
 export async function loadEngine(name: 'postgres' | 'mysql', driver: unknown): Promise<OrmEngine> {

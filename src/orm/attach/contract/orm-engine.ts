@@ -1,7 +1,7 @@
 /** The contract between the adapters, which know an ORM, and `postgres.ts` and `mysql.ts`, which know a driver. */
-import type { EngineNode, Lease } from '../../core/execution/engine.js'
-import type { Destination, SqlNodeSpec } from '../../engines/sql/node-specs.js'
-import type { SharedNode } from '../../engines/sql/two-pools.js'
+import type { EngineNode, Lease } from '../../../core/execution/engine.js'
+import type { Destination, SqlNodeSpec } from '../../../engines/sql/node-specs.js'
+import type { SharedNode } from '../../../engines/sql/two-pools.js'
 import type { AttachedDatabase, AttachOptions } from './options.js'
 
 /** The options that an ORM gives its driver for one connection. */
