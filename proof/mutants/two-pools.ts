@@ -84,10 +84,10 @@ export const TWO_POOLS_MUTANTS: readonly SourceMutant[] = [
       queued('by default, a report leaves a pool that transactions have filled, because they may be waiting for it'),
     ],
   ]),
-  ...mutantsOf('src/engines/sql/database.ts', [
+  ...mutantsOf('src/engines/sql/application-pools.ts', [
     [
       'read-pool-weakens-background',
-      'if (this.isInBackground) return usual',
+      'if (this.#current.isInBackground) return usual',
       '',
       rule("the replica pool never weakens a hint, background work or a login store's write-back"),
     ],

@@ -1,6 +1,6 @@
 /** Opens one database for the instances of a call of `attach()`. It changes none of them, so they keep their pools if it fails. */
 import { ConfigurationError } from '../../core/support/errors.js'
-import { whenStarted } from '../../engines/sql/database.js'
+import { whenStarted } from '../../engines/sql/when-started.js'
 import { Attachment, query } from './attachment.js'
 import type { Member } from './contract/member.js'
 import type { AttachedDatabase, AttachOptions } from './contract/options.js'

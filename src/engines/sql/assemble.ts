@@ -1,0 +1,57 @@
+/** Builds the parts of a database that `close()` ends. A reopening builds them again. */
+
+import { Database } from '../../core/database/database.js'
+import type { TokenCodec } from '../../core/token/codec.js'
+import type { SqlConfig } from './config.js'
+import { idleAfterMsFor } from './connections/idle-after.js'
+import type { CurrentScope } from './current-scope.js'
+import { usesDefaultGuarantee } from './default-guarantee.js'
+import type { Core, DatabaseTypes, EngineHost, SqlDialect, StatementsOf } from './dialect.js'
+import { dryRunRemedies } from './dry-run-remedies.js'
+import { Opening } from './send/opening.js'
+
+export interface Assembly<T extends DatabaseTypes> {
+  /** With the default guarantee filled in. */
+  readonly config: SqlConfig<unknown>
+  readonly hasDefaultGuarantee: boolean
+  readonly dialect: SqlDialect<T>
+  readonly database: Core<T>
+  readonly statements: StatementsOf<T>
+  readonly opening: Opening
+}
+
+interface AssemblyOptions<T extends DatabaseTypes> {
+  readonly specs: readonly T['spec'][]
+  readonly host: EngineHost<T>
+  readonly current: CurrentScope<T['session']>
+  /** That of an earlier opening. */
+  readonly codec: TokenCodec | undefined
+}
+
+/** Opens no connection. Throws `ConfigurationError` if the configuration cannot work. */
+export function assemble<T extends DatabaseTypes>(
+  given: SqlConfig<unknown>,
+  dialect: SqlDialect<T>,
+  { specs, host, current, codec }: AssemblyOptions<T>,
+): Assembly<T> {
+  const hasDefaultGuarantee = usesDefaultGuarantee(given) && !dialect.hasRegions && !dialect.isRemoteRegion
+  const config = hasDefaultGuarantee ? { ...given, guarantee: 'latest' as const } : given
+  const engine = dialect.engine(host)
+  const { idleAfterMs = idleAfterMsFor(Math.max(...specs.map(dialect.poolIdleMs))) } = config
+  const database: Core<T> = new Database(engine, specs, { ...config, idleAfterMs }, dialect.isRemoteRegion, codec)
+
+  const opening = new Opening(database.clock, database.cluster, () => database.nodes)
+  const tableScopes = config.scopes === 'tables'
+  const statements = dialect.statements({ executor: database.executor, opening, tableScopes }, database)
+  statements.frequentWrites.isInBackground = () => current.isInBackground
+  database.executor.currentSession = () => current.session
+
+  const configured = {
+    defersBegin: statements.deferral !== undefined,
+    hasStore: 'store' in config && config.store !== undefined,
+  }
+  const remedies = dryRunRemedies(dialect.dryRunRemedies, configured)
+  database.dryRunHost = { isProxy: false, remedies, statements: () => statements.reasons.top() }
+
+  return { config, hasDefaultGuarantee, dialect, database, statements, opening }
+}
