@@ -47,7 +47,6 @@ export const IN_SYNC_MUTANTS: readonly SourceMutant[] = [
       'return 0',
       missed('from a writer with the servers ac, when no process can publish its entry'),
     ],
-    ['skips-beside-0-2-0', 'oldServers !== undefined', 'false', missed('beside release 0.2.0, for which no replica is skipped')],
   ]),
   ...mutantsOf('src/core/commit-wait/awaited-replicas.ts', [
     [

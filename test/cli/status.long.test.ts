@@ -123,7 +123,6 @@ describe('findings', () => {
     ['one process lacks it', [reads, off], [/^warning s is out of sync.*backend 1 .*find it healthy/]],
     ['all have dropped it', [off, readsOther], [/^warning s is out of sync.*backend 1 .*less than 100 ms/]],
     ['replicas are switched off', [off], [/^note p .*use no replica/]],
-    ['an old release', [reads, 'commit wait 100 ms, 2 servers, 7'], [/^warning p .*0\.2\.0 \(backend 1\)/]],
   ])('entries of commit wait: %s', (_, texts, expected) => {
     const entries = texts.map((text, at) => ({ text: `tidemark ${text}`, by: `backend ${at}` }))
     const findings = findingsOf([primary({ entries }), standby({ incarnation: 's' })])

@@ -500,15 +500,4 @@ describe('no write is missed', () => {
     await reader.read()
     expect(writer.lines).toContainEqual(expect.stringMatching(/waits for the whole 1000 ms. Connect to the servers directly/))
   })
-
-  test('beside release 0.2.0, for which no replica is skipped', async () => {
-    const { cluster, during, open, start, work } = stage()
-    const old = await open('a')
-    await during(() => old.request({ kind: 'entries', text: 'tidemark commit wait 100 ms, 3 servers, 17' }))
-    const db = await start('new')
-    cluster.crash('c')
-    await work(3_500, db, db)
-    expect(await work(500, db, db)).toEqual({ heldMs: wholeBound, nodes: 'b' })
-    expect(db.lines).toContainEqual(expect.stringContaining('another process runs Tidemark 0.2.0'))
-  })
 })

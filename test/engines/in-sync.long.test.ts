@@ -14,7 +14,6 @@ import { until } from '../support/database.js'
 import { describeEachFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
 
 const REPLICA = 'replica-1'
-const OLD = 'tidemark commit wait 100 ms, 2 servers, 0'
 const ENTRY = 'tidemark cw 10000 ungW/a-_0'
 let ids = 0
 
@@ -150,16 +149,14 @@ describe('PostgreSQL', () => {
     expect(session.lastWrite).toMatchObject({ policy: 'commit-wait', acknowledged: false })
   })
 
-  test('the entry of a frozen process expires, and one of release 0.2.0 is read', async () => {
-    const clients = [OLD, 'frozen'].map(
-      application_name => new pg.Client({ connectionString: cluster().url('primary'), application_name }),
-    )
-    onTestFinished(async () => void (await Promise.all(clients.map(client => client.end()))))
-    for (const client of clients) await client.on('error', () => {}).connect()
-    await clients[1]!.query(SHOW_ENTRY, [ENTRY])
+  test('the entry of a frozen process expires', async () => {
+    const frozen = new pg.Client(cluster().url('primary'))
+    onTestFinished(() => frozen.end())
+    await frozen.on('error', () => {}).connect()
+    await frozen.query(SHOW_ENTRY, [ENTRY])
     const shown = async () =>
       entriesIn((await cluster().query('primary', `SELECT ${SHOWN_ENTRIES} AS s`))[0]!.s as string).map(({ text }) => text)
-    expect(await shown()).toEqual(expect.arrayContaining([OLD, ENTRY]))
+    expect(await shown()).toContain(ENTRY)
     await expect.poll(shown).not.toContain(ENTRY)
   })
 })
@@ -173,20 +170,19 @@ describeEachFlavor('in-sync replicas', flavor => {
     return async text => ((await db.session().run(() => db.pool.promise().query(text)))[0] as unknown[]).length
   })
 
-  test('a changed entry is read from its locks and expires, and one of release 0.2.0 is read', async () => {
+  test('a changed entry is read from its locks and expires', async () => {
     const connect = async () => {
       const connection = await createConnection(cluster().url('primary'))
       connection.on('error', () => {})
       onTestFinished(() => connection.destroy())
       return async (sql: string) => (await connection.query(sql))[0] as never
     }
-    const [old, frozen, looking] = [await connect(), await connect(), await connect()]
-    await old(`DO ${['taken', 13, 22, 25, 26, 'whole'].map(part => `GET_LOCK('tidemark commit wait 2.${part}', 0)`)}`)
+    const [frozen, looking] = [await connect(), await connect()]
     await showText(frozen, undefined, 'tidemark cw 10 zzzzyyyyxxxx/****')
     expect(await takeSlot(frozen)).toBe(true)
     await showText(frozen, 'tidemark cw 10 zzzzyyyyxxxx/****', ENTRY)
     const shown = async () => (await shownEntries(looking)).map(({ text }) => text)
-    expect(await shown()).toEqual(expect.arrayContaining([OLD, ENTRY]))
-    await expect.poll(shown).toEqual([OLD])
+    expect(await shown()).toContain(ENTRY)
+    await expect.poll(shown).toEqual([])
   })
 })

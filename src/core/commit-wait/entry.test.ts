@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { ALL_SERVERS, entryOf, keyOf, MAX_SERVERS, textOf, whoSkips } from './entry.js'
+import { ALL_SERVERS, entryOf, keyOf, MAX_SERVERS, textOf } from './entry.js'
 
 const read = (text: string) => entryOf({ text, by: 'somebody' })
 
@@ -12,11 +12,6 @@ test('the text and the keys stay as they are, since other releases read them', (
 test('the longest entry fits into an application_name', () => {
   const waitsFor = Array.from({ length: MAX_SERVERS }, (_, n) => keyOf(String(n)))
   expect(textOf({ boundMs: 10_000, waitsFor, readsFrom: [] })).toHaveLength(63)
-})
-
-test('release 0.2.0 waits for every replica, unless it lists fewer servers', () => {
-  const old = read('tidemark commit wait 300 ms, 3 servers, 4095')
-  expect([old.boundMs, whoSkips([old], 'ungW', 3), whoSkips([old], 'ungW', 4)]).toEqual([300, undefined, old])
 })
 
 test.each(['', 'tidemark cw 100 abc/', 'tidemark cw v2'])('"%s" admits no replica, and may read from all', text => {

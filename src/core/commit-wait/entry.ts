@@ -33,8 +33,6 @@ export interface ShownEntry {
 
 export interface OtherEntry extends Entry {
   readonly by: string
-  /** Set for release 0.2.0, which reads no entries: the number of its servers, including the primary. */
-  readonly oldServers?: number
 }
 
 /** The primary's answer to an exchange of entries: see {@link EntryBoard.show}. */
@@ -64,7 +62,6 @@ export interface EntryBoard<N> {
 }
 
 const TEXT = new RegExp(`^${ENTRY_PREFIX}(\\d{1,5}) ((?:[\\w*-]{4})*)/((?:[\\w*-]{4})*)$`)
-const OLD_TEXT = /^tidemark commit wait (\d{1,5}) ms, (\d{1,4}) servers, \d{1,4}$/
 const MIN_BOUND_MS = 10
 const MAX_BOUND_MS = 10_000
 
@@ -84,11 +81,6 @@ export function textOf({ boundMs, waitsFor, readsFrom }: Entry): string {
 
 /** Parses an entry. An unknown format stands for the worst case: a process that waits for no replica, and reads from all. */
 export function entryOf({ text, by }: ShownEntry): OtherEntry {
-  const [, oldBound, oldServers] = OLD_TEXT.exec(text) ?? []
-  if (oldBound !== undefined) {
-    return { by, boundMs: parseBound(oldBound), waitsFor: [ALL_SERVERS], readsFrom: [], oldServers: Number(oldServers) }
-  }
-
   const [, bound, read = '', onlyAwaited = ''] = TEXT.exec(text) ?? []
   if (bound === undefined) return { by, boundMs: MIN_BOUND_MS, waitsFor: [], readsFrom: [ALL_SERVERS] }
   return { by, boundMs: parseBound(bound), waitsFor: splitKeys(read + onlyAwaited), readsFrom: splitKeys(read) }
@@ -102,10 +94,7 @@ function splitKeys(keys: string): string[] {
   return keys.match(/.{4}/g) ?? []
 }
 
-/** The first of these processes whose writes do not wait for the replica. `servers`: how many this process lists. */
-export function whoSkips(entries: readonly OtherEntry[], key: string, servers: number): OtherEntry | undefined {
-  return entries.find(({ waitsFor, oldServers = servers }) => {
-    const waitsForKey = waitsFor.includes(key) || waitsFor.includes(ALL_SERVERS)
-    return oldServers < servers || !waitsForKey
-  })
+/** The first of these processes whose writes do not wait for the replica. */
+export function whoSkips(entries: readonly OtherEntry[], key: string): OtherEntry | undefined {
+  return entries.find(({ waitsFor }) => !waitsFor.includes(key) && !waitsFor.includes(ALL_SERVERS))
 }

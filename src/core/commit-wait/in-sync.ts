@@ -20,8 +20,7 @@
  *
  * **A new entry has not stood for a lease.** Until it has, its writer also waits for all servers in its own list, and for those
  * that the other entries read from, with their bounds. Each process publishes its entry before it reads the others, so of two
- * new processes at least one sees the other. A process that cannot publish an entry stays in this state, and so do all
- * processes while one with release 0.2.0 has an entry.
+ * new processes at least one sees the other. A process that cannot publish an entry stays in this state.
  *
  * **In another region a process publishes no entry.** The argument needs only the entries of processes that hold writes or
  * admit replicas. In another region a process does neither: its reads have a token's fence, and it writes only rows of
@@ -296,8 +295,8 @@ export class InSync {
       this.#waitList.begin(entry)
     }
 
-    // 2. Update the replicas that writes wait for. Readers may not know a new entry yet, and release 0.2.0 reads none.
-    const mayBeUnseen = this.#period?.connection === undefined || others.some(({ oldServers }) => oldServers !== undefined)
+    // 2. Update the replicas that writes wait for. Readers may not know a new entry yet.
+    const mayBeUnseen = this.#period?.connection === undefined
     if (mayBeUnseen) this.#waitList.inherit(others, now.at)
     this.#waitList.end(now.at, entry)
 
@@ -319,7 +318,7 @@ export class InSync {
   /** Admits the replicas that this process reads from and that no other process skips. */
   #renewLease(entry: Entry, others: readonly OtherEntry[], sent: Moment, now: Moment): void {
     const { nodes } = this.#context.cluster
-    const isAdmitted = (key: string) => entry.readsFrom.includes(key) && !whoSkips(others, key, nodes.length)
+    const isAdmitted = (key: string) => entry.readsFrom.includes(key) && !whoSkips(others, key)
     const admitted = nodes.filter(node => isAdmitted(this.choice.keyOf(node)))
 
     const smallestBoundMs = Math.min(this.boundMs, ...others.map(({ boundMs }) => boundMs))

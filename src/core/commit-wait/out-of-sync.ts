@@ -26,7 +26,7 @@ const REPEAT_SKIPPED_MS = 3_600_000
 
 /** Whether this process neither reads from replicas, nor has a reason to wait for one. */
 function isUnused(inSync: InSync): boolean {
-  const isReadElsewhere = inSync.others.some(({ readsFrom, oldServers }) => readsFrom.length > 0 || oldServers !== undefined)
+  const isReadElsewhere = inSync.others.some(({ readsFrom }) => readsFrom.length > 0)
   return !inSync.readsFromReplicas && !isReadElsewhere && entryProblem(inSync) === undefined
 }
 
@@ -47,7 +47,7 @@ export function outOfSync(node: Node, inSync: InSync, cluster: Cluster): OutOfSy
   const key = choice.keyOf(node)
   if (!readsFrom.includes(key)) return { reason: 'not-waited-for', because: `at most ${MAX_SERVERS} replicas can be in sync` }
 
-  const other = whoSkips(others, key, cluster.nodes.length)
+  const other = whoSkips(others, key)
   if (other === undefined) return undefined
 
   // Only a process that writes checks the lag against its commits, and its entry does not say why it skips a replica.
@@ -195,8 +195,6 @@ function replicaWarning(node: Node, out: OutOfSync | undefined, inSync: InSync):
 /** Why writes cannot skip a replica that is out of sync, and the remedy. `undefined`: they can. */
 function whyStillAwaited(node: Node, inSync: InSync): string | undefined {
   if (entryProblem(inSync) !== undefined) return 'this process cannot publish its commit wait entry'
-  if (inSync.others.some(({ oldServers }) => oldServers !== undefined))
-    return 'another process runs Tidemark 0.2.0. Upgrade that process'
 
   const isCutOff = inSync.choice.isCutOff(node, inSync.others)
   return isCutOff ? 'other processes still read from it. Fix the connection from this process' : undefined

@@ -72,7 +72,7 @@ export class ReplicaChoice {
 
     const read = others.flatMap(keysReadBy).filter(key => this.#readBefore.includes(key) || own.waitsFor.includes(key))
     for (const key of new Set(read)) {
-      if (!whoSkips(others, key, this.#context.cluster.nodes.length)) this.#wasInSync.set(key, true)
+      if (!whoSkips(others, key)) this.#wasInSync.set(key, true)
     }
   }
 

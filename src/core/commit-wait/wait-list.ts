@@ -38,7 +38,7 @@ export class WaitList {
    * read from. Writes also wait for every configured server, because some readers may have no entry.
    */
   inherit(others: readonly OtherEntry[], now: number): void {
-    const readers = others.filter(({ readsFrom, oldServers }) => readsFrom.length > 0 || oldServers !== undefined)
+    const readers = others.filter(({ readsFrom }) => readsFrom.length > 0)
     const boundMs = Math.max(0, ...readers.map(each => each.boundMs))
     this.#add({ boundMs, waitsFor: readers.flatMap(each => each.readsFrom), everyNode: true }, now + OUTLAST_MS)
   }

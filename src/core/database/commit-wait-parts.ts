@@ -64,7 +64,7 @@ function unheldWritesLogger({ board, cluster, clock, pollTimeoutMs, log }: Unhel
   const check = async (primary: Node) => {
     // The monitor tells of a primary that does not answer.
     const shown = await board.read(primary, pollTimeoutMs).catch(() => [])
-    const other = shown.map(entryOf).find(({ readsFrom, oldServers }) => readsFrom.length > 0 || oldServers !== undefined)
+    const other = shown.map(entryOf).find(({ readsFrom }) => readsFrom.length > 0)
     if (other === undefined) return
     dueAt = Number.POSITIVE_INFINITY
     const { boundMs, by } = other

@@ -26,16 +26,6 @@ const SLOT = "CONCAT('tidemark cw slot ', n)"
 const partOf = (connection: string, part: string | number) => `CONCAT('tidemark cw ', ${connection}, ' ', ${part})`
 const sealOf = (text: string) => `'${createHash('sha256').update(text).digest('hex').slice(0, 16)}'`
 
-/** Release 0.2.0 shows a number in one of four slots. Its bits are 12 of a fingerprint, 8 of the servers, and 14 of the bound. */
-const oldLock = (part: string | number) => `CONCAT('tidemark commit wait ', n, '.${part}')`
-const oldNumber = (from: number, bits: number) =>
-  range(bits)
-    .map(bit => `(1 - IS_FREE_LOCK(${oldLock(from + bit)})) * ${2 ** bit}`)
-    .join(' + ')
-const OLD_OWNER = `IS_USED_LOCK(${oldLock('whole')})`
-const OLD_SLOTS = `${rows(4)} old WHERE ${OLD_OWNER} IS NOT NULL`
-const OLD = -1
-
 /** Takes a slot for as long as this connection lasts, and lets the server end the connection of a frozen process. */
 export async function takeSlot(query: RunQuery): Promise<boolean> {
   for (let attempt = 0; attempt < ATTEMPTS; attempt++) {
@@ -68,10 +58,7 @@ export async function shownEntries(query: RunQuery, likely: readonly string[] = 
     const owners = await ownersOf(query, texts)
     const unread = owners.get(0)
     if (unread !== undefined && attempt < ATTEMPTS) texts.push(await textOf(query, unread))
-    else {
-      const old = owners.delete(OLD) ? await oldEntries(query) : []
-      return [...old, ...[...owners].map(([index, owner]) => ({ text: texts[index]!, by: `connection ${owner}` }))]
-    }
+    else return [...owners].map(([index, owner]) => ({ text: texts[index]!, by: `connection ${owner}` }))
   }
 }
 
@@ -80,7 +67,7 @@ async function ownersOf(query: RunQuery, texts: readonly string[]): Promise<Map<
   const owner = `IS_USED_LOCK(${SLOT})`
   const cases = texts.map((text, index) => `WHEN IS_USED_LOCK(${partOf(`IFNULL(${owner}, 0)`, sealOf(text))}) THEN ${index}`)
   const found = await query(`SELECT CASE ${owner} ${cases.join(' ')} ELSE 0 END AS text, ${owner} AS owner
-    FROM ${SLOTS} WHERE ${owner} <> CONNECTION_ID() UNION ALL SELECT ${OLD}, 0 FROM ${OLD_SLOTS} LIMIT 1000`)
+    FROM ${SLOTS} WHERE ${owner} <> CONNECTION_ID() LIMIT 1000`)
   return new Map(found.map(row => [Number(row.text), Number(row.owner)]))
 }
 
@@ -89,14 +76,4 @@ async function textOf(query: RunQuery, owner: number): Promise<string> {
   const bytes = await query(`SELECT SUM((${isSet}) << bits.n) AS code FROM ${rows(TEXT_BYTES)} bytes, ${rows(BITS_PER_BYTE)} bits
     GROUP BY bytes.n ORDER BY bytes.n LIMIT ${TEXT_BYTES}`)
   return String.fromCharCode(...bytes.map(({ code }) => Number(code)).filter(code => code > 0))
-}
-
-async function oldEntries(query: RunQuery): Promise<ShownEntry[]> {
-  const found = await query(
-    `SELECT ${OLD_OWNER} AS owner, ${oldNumber(12, 8)} AS servers, ${oldNumber(20, 14)} AS bound FROM ${OLD_SLOTS} LIMIT 4`,
-  )
-  return found.map(({ owner, servers, bound }) => ({
-    text: `tidemark commit wait ${Number(bound)} ms, ${Number(servers)} servers, 0`,
-    by: `connection ${Number(owner)}`,
-  }))
 }

@@ -3,7 +3,6 @@ import { ENTRY_PREFIX, EXPIRY_MS, type ShownEntry } from '../../../core/commit-w
 
 /** PostgreSQL has this setting since version 14. */
 const TIMEOUT = "pg_catalog.current_setting('idle_session_timeout', true)"
-const named = (prefix: string) => `pg_catalog.starts_with(application_name, '${prefix}')`
 
 /** Shows the name $1, and lets the server end the session of a frozen process. */
 export const SHOW_ENTRY = `SELECT pg_catalog.set_config('application_name', $1::pg_catalog.text, false),
@@ -11,14 +10,14 @@ export const SHOW_ENTRY = `SELECT pg_catalog.set_config('application_name', $1::
   THEN pg_catalog.set_config('idle_session_timeout', '${EXPIRY_MS}', false) END`
 
 /**
- * An SQL expression for the other connections' entries, each text once. Entries of release 0.2.0 and on PostgreSQL 13 have
- * no time-out. They expire by `state_change`, which only their own role and `pg_read_all_stats` see.
+ * An SQL expression for the other connections' entries, each text once. On PostgreSQL 13 entries have no timeout.
+ * There they expire by `state_change`, which only their own role and `pg_read_all_stats` see.
  */
 export const SHOWN_ENTRIES = `(SELECT pg_catalog.string_agg(line, pg_catalog.chr(10)) FROM (
   SELECT DISTINCT ON (application_name) pg_catalog.concat(pid, ' ', client_addr, ' ', application_name) AS line
   FROM pg_catalog.pg_stat_get_activity(NULL)
-  WHERE (${named(ENTRY_PREFIX)} OR ${named('tidemark commit wait ')}) AND pid OPERATOR(pg_catalog.<>) pg_catalog.pg_backend_pid()
-  AND (${named(ENTRY_PREFIX)} AND ${TIMEOUT} IS NOT NULL
+  WHERE pg_catalog.starts_with(application_name, '${ENTRY_PREFIX}') AND pid OPERATOR(pg_catalog.<>) pg_catalog.pg_backend_pid()
+  AND (${TIMEOUT} IS NOT NULL
     OR coalesce(state_change OPERATOR(pg_catalog.>) (pg_catalog.now() OPERATOR(pg_catalog.-) interval '12 s'), true))
   ) AS entries)`
 

@@ -1,41 +1,30 @@
 /** What the entries of commit wait on the primary tell of its replicas. An entry lists replicas, and gives no reasons. */
-import { entryOf, keyOf, type OtherEntry, type ShownEntry, whoSkips } from '../../../core/commit-wait/entry.js'
+import { entryOf, keyOf, type ShownEntry, whoSkips } from '../../../core/commit-wait/entry.js'
 import type { Problem } from './admin.js'
-
-const isOld = ({ oldServers }: OtherEntry) => oldServers !== undefined
 
 /** The findings for the primary that shows these entries. `servers`: how many the cluster has. */
 export function entryProblems(shown: readonly ShownEntry[], servers: number): Problem[] {
   const entries = shown.map(entryOf)
-  const problems = entries.filter(isOld).map(oldRelease)
-  if (servers > 1 && entries.length > 0 && !entries.some(entry => isOld(entry) || entry.readsFrom.length > 0)) {
-    problems.push({
+  if (servers <= 1 || entries.length === 0 || entries.some(({ readsFrom }) => readsFrom.length > 0)) return []
+
+  return [
+    {
       severity: 'note',
       found: `its commit wait clients use no replica (${entries[0]!.by})`,
       why: 'either they have switched replicas off, or no replica is in sync',
       advice: 'unless you switched replicas off, look for the reason in the log of that process',
-    })
-  }
-  return problems
-}
-
-function oldRelease({ by }: OtherEntry): Problem {
-  return {
-    severity: 'warning',
-    found: `a client uses commit wait with Tidemark 0.2.0 (${by})`,
-    why: 'while it runs, the writes of all processes wait for every replica, even a dead one',
-    advice: 'upgrade that process',
-  }
+    },
+  ]
 }
 
 /** The finding for a replica that some process does not wait for. `incarnation`: as all database users see it. */
-export function keptOut(shown: readonly ShownEntry[], incarnation: string, servers: number): Problem[] {
+export function keptOut(shown: readonly ShownEntry[], incarnation: string): Problem[] {
   const entries = shown.map(entryOf)
   const key = keyOf(incarnation)
   const readers = entries.filter(({ readsFrom }) => readsFrom.length > 0)
   const isWanted = readers.some(({ readsFrom }) => readsFrom.includes(key))
   // A process with replicas switched off waits only for those that others read from. It is not the cause if none does.
-  const other = whoSkips(isWanted ? entries : readers, key, servers)
+  const other = whoSkips(isWanted ? entries : readers, key)
   if (other === undefined) return []
 
   return [

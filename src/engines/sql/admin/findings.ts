@@ -44,7 +44,7 @@ export function serverFindings(reports: readonly NodeReport[], hasPrimary: boole
     return [
       ...server.problems(status, hasPrimary),
       ...(isPrimary(status) ? entryProblems(entries, reports.length) : []),
-      ...(replica === undefined ? [] : keptOut(entries, replica, reports.length)),
+      ...(replica === undefined ? [] : keptOut(entries, replica)),
     ].map(problem => ({ ...problem, region, node: status.node }))
   })
 }
