@@ -110,7 +110,6 @@ test.each([
 test.each([
   { has: 'no logger', config: { logger: undefined }, expected: [OFF, TOO_FEW] },
   { has: 'no logger and replicas on', config: { logger: undefined, useReplicas: true }, expected: [] },
-  { has: 'only onWarning', config: { logger: undefined, onWarning() {} }, expected: [OFF, TOO_FEW] },
   { has: 'the console as its logger', config: { logger: console }, expected: [OFF, TOO_FEW] },
   { has: 'methods of the console', config: { logger: { info: console.log, warn: console.warn } }, expected: [OFF, TOO_FEW] },
   { has: 'a logger without info', config: { logger: { warn() {} } }, expected: [] },

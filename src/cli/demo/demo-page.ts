@@ -6,7 +6,7 @@ import { dashboardLinks } from './demo-dashboard.js'
 import { type Html, html } from './html.js'
 import { captionField, largeCount, page } from './pages.js'
 import { pathOf } from './policies.js'
-import { ABOUT_PRESET, DEFAULT_PRESET, presetMenu, presetTitle } from './presets.js'
+import { ABOUT_PRESET, DEFAULT_PRESET, PRESET_MENU, presetTitle } from './presets.js'
 import type { PolicyName, Score } from './scoreboard.js'
 
 /** The members of `ClusterState` describe the cluster of all policies except commit wait. */
@@ -111,7 +111,7 @@ function modesPanel({ lagMs, preset, nodes }: DemoState, chosen: PolicyName): Ht
       <output id="lag-value">${lagText(lagMs)}</output></label>
     ${LAGS_TO_TRY_MS.map(ms => html`<button type="button" data-lag="${ms}">Try ${lagText(ms)}</button>`)}
     <button type="button" id="reset">Reset counts</button>
-    <label>Sessions use <select name="preset" autocomplete="off">${presetMenu(preset).map(
+    <label>Sessions use <select name="preset" autocomplete="off">${PRESET_MENU.map(
       name =>
         html`<option value="${name}" data-about="${ABOUT_PRESET[name]}"${name === preset ? html` selected` : ''}>${presetTitle(name)}</option>`,
     )}</select></label>

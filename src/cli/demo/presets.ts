@@ -1,5 +1,5 @@
 /** Descriptions of Tidemark's presets (ready-made strategies), for the demo's page and for the option `--preset`. */
-import { PRESET_NAMES, PRESETS, type PresetName } from '../../core/routing/presets.js'
+import { PRESET_NAMES, type PresetName } from '../../core/routing/presets.js'
 import { UsageError } from '../errors.js'
 
 export const DEFAULT_PRESET: PresetName = 'fastest'
@@ -8,7 +8,6 @@ export const DEFAULT_PRESET: PresetName = 'fastest'
 const PATTERNS: Readonly<Record<PresetName, string>> = {
   fastest: 'Consistency tokens',
   'token-fence': 'Consistency tokens',
-  'two-level': 'Consistency tokens',
   'leader-reads': 'Sticky reads',
   quorum: 'Quorums',
   'write-through-cache': 'Session cache',
@@ -20,10 +19,8 @@ export function presetTitle(preset: PresetName): string {
   return `${PATTERNS[preset]} (${preset})`
 }
 
-/** The presets of the page's menu, in the README's order. A deprecated one appears only if it is the `current` one. */
-export function presetMenu(current: PresetName): PresetName[] {
-  return (Object.keys(PATTERNS) as PresetName[]).filter(name => name === current || name !== 'two-level')
-}
+/** The presets of the page's menu, in the README's order. */
+export const PRESET_MENU = Object.keys(PATTERNS) as readonly PresetName[]
 
 export const ABOUT_PRESET: Readonly<Record<PresetName, string>> = {
   'leader-reads': 'After a post, its author reads from the primary until every replica has the post.',
@@ -33,14 +30,13 @@ export const ABOUT_PRESET: Readonly<Record<PresetName, string>> = {
   'fence-on-write':
     'A post returns when every server has it, or after a second. While a server is down, each post takes a second.',
   fastest: 'A post gives the author a token. A replica serves her once it has reached that position.',
-  'two-level': 'Reads wait up to 50 ms for a replica that has the author’s posts; then the primary serves.',
 }
 
 export { PRESET_NAMES }
 
 /** `undefined` if no preset has this name. */
 export function presetNamed(name: string | null | undefined): PresetName | undefined {
-  return (Object.keys(PRESETS) as PresetName[]).find(known => known === name)
+  return PRESET_NAMES.find(known => known === name)
 }
 
 /** The value of `--preset`, or the default preset without this option. Throws {@link UsageError} for an unknown preset. */

@@ -8,7 +8,6 @@ test("the manual's word for the default mode leads to its guarantee", () => {
   expect(checking({ guarantee: 'sessions' })).toThrow(`not "sessions". For sessions, use 'read-your-writes'`)
 })
 
-test('a deprecated preset is accepted, but not offered', () => {
-  expect(checking({ preset: 'two-level' })).not.toThrow()
+test('an unknown preset is refused with the names of all presets', () => {
   expect(checking({ preset: 'quick' })).toThrow(`'fence-on-write' or 'fastest', not "quick"`)
 })

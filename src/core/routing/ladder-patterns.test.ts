@@ -2,7 +2,6 @@
 import { describe, expect, test } from 'vitest'
 import { answer, clusterAt, newCluster, promote, readBy, T1, T2 } from '../../../test/core/fixtures.js'
 import type { Cluster } from '../cluster/cluster.js'
-import { NEAR_REPLICA } from '../cluster/target.js'
 import { WaitingRoom } from '../cluster/waiting-room.js'
 import type { NodeConfig } from '../node/node.js'
 import { Position } from '../position/position.js'
@@ -15,7 +14,6 @@ import { replica } from './replica.js'
 import { Router } from './router.js'
 import { sessionCache } from './session-cache.js'
 import { sticky } from './sticky.js'
-import { wait } from './wait.js'
 
 const at = (offset: number, lineage = T1): Fence => ({ kind: 'at', lineage, offset: BigInt(offset) })
 const PRIMARY: Fence = { kind: 'primary' }
@@ -207,49 +205,5 @@ describe('the primary and a fence of a later history', () => {
     expect(take(primary(), cluster, at(1, T2))).toBe('r1')
     // For an older history the new primary still serves. Whether the write was kept is decided by the fence.
     expect(take(primary(), cluster, at(1, T1))).toBe('r1')
-  })
-})
-
-describe("the deprecated option region: 'own'", () => {
-  const cluster = (nearLag: number, farAt = 100) => {
-    const made = regions('eu', 'us', [{ id: 'near', region: 'eu' }, 50], [{ id: 'far', region: 'us' }, farAt])
-    made.node('near').latencyMs = 1
-    made.node('far').latencyMs = 41
-    made.node('main').latencyMs = 61
-    made.node('near').lagMs = nearLag
-    return made
-  }
-  const near = (budgetMs?: number) => wait({ region: 'own', ...(budgetMs !== undefined && { budgetMs }) })
-
-  test('waits as long as a read in another region would take, and no longer than its budget', () => {
-    expect(step(near(), cluster(5), at(80))).toEqual({ kind: 'wait', budgetMs: 40, target: NEAR_REPLICA })
-    // Only the primary has it elsewhere.
-    expect(step(near(500), cluster(5, 50), at(80))).toEqual({ kind: 'wait', budgetMs: 60, target: NEAR_REPLICA })
-    expect(step(near(20), cluster(5), at(80))).toEqual({ kind: 'wait', budgetMs: 20, target: NEAR_REPLICA })
-  })
-
-  test('does not wait if another region would answer sooner', () => {
-    expect(take(near(), cluster(49), at(100))).toBe('wait')
-    expect(take(near(), cluster(51), at(100))).toBe('vain')
-    // Control: within the budget it would be worth waiting for, wherever.
-    expect(take(wait(), cluster(51), at(100))).toBe('wait')
-  })
-
-  test('waits for the whole budget if no other node can serve', () => {
-    const alone = cluster(5, 50)
-    alone.lose(alone.node('main'), { reason: 'cut' })
-    expect(step(near(), alone, at(80))).toMatchObject({ budgetMs: 50 })
-    const excluded = new Set([alone.node('main'), alone.node('far')])
-    expect(step(near(), cluster(5), at(80), { excluded: new Set([...excluded]) })).toMatchObject({ kind: 'wait' })
-  })
-
-  test('passes without a region, without replicas there, and without a fence', () => {
-    expect(take(near(), regions(undefined, 'us', [{ id: 'near', region: 'eu' }, 50]), at(80))).toBe('pass')
-    expect(take(near(), regions('ap', 'us', [{ id: 'near', region: 'eu' }, 50]), at(80))).toBe('pass')
-    expect(take(near(), cluster(5), NO_FENCE)).toBe('pass')
-    expect(take(replica({ region: 'own' }), clusterAt(100, 100), at(80))).toBe('pass')
-    expect(take(replica({ region: 'own' }), cluster(5), at(80))).toBe('pass')
-    expect(take(replica({ region: 'own' }), cluster(5), at(50))).toBe('near')
-    expect(take(replica({ region: 'any' }), cluster(5), at(80))).toBe('far')
   })
 })

@@ -18,15 +18,7 @@ export interface Preset {
   readonly writePolicy?: WritePolicy
 }
 
-/** `two-level` is deprecated: use `fastest`. */
-export type PresetName =
-  | 'leader-reads'
-  | 'token-fence'
-  | 'quorum'
-  | 'write-through-cache'
-  | 'fence-on-write'
-  | 'fastest'
-  | 'two-level'
+export type PresetName = 'leader-reads' | 'token-fence' | 'quorum' | 'write-through-cache' | 'fence-on-write' | 'fastest'
 
 export const PRESETS: Readonly<Record<PresetName, Preset>> = Object.freeze({
   /** After a write, the session that wrote reads from the primary until every replica has applied the write. */
@@ -41,9 +33,6 @@ export const PRESETS: Readonly<Record<PresetName, Preset>> = Object.freeze({
   'fence-on-write': { ladder: [fastest()], writePolicy: appliedOn('all', { onTimeout: 'return' }) },
   /** The default: a read goes to the node that should answer first. */
   fastest: { ladder: DEFAULT_LADDER },
-  /** Deprecated: use `fastest`. A replica that has the write, else a short wait, else the primary; the own region first. */
-  'two-level': { ladder: [replica({ region: 'own' }), wait({ region: 'own' }), replica(), wait(), primary()] },
 })
 
-/** The presets that are not deprecated. */
-export const PRESET_NAMES = (Object.keys(PRESETS) as readonly PresetName[]).filter(name => name !== 'two-level')
+export const PRESET_NAMES = Object.keys(PRESETS) as readonly PresetName[]

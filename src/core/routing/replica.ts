@@ -4,7 +4,6 @@ import { lagLimitsFor } from '../node/lag-limits.js'
 import { number } from '../support/kinds.js'
 import { checkOptions, type Kinds } from '../support/options.js'
 import type { Rung } from './ladder.js'
-import { ownReplica, PLACE, type PlaceOptions } from './own-region.js'
 import { pickReplica } from './pick-replica.js'
 
 export interface ReplicaOptions {
@@ -28,10 +27,9 @@ export const REPLICA_OPTIONS: Kinds<ReplicaOptions> = { maxLagMs: number({ min: 
  *
  * Replicas that are equal in all four take turns.
  */
-export function replica(options: ReplicaOptions & PlaceOptions = {}): Rung {
-  checkOptions('replica()', options, { ...REPLICA_OPTIONS, region: PLACE })
+export function replica(options: ReplicaOptions = {}): Rung {
+  checkOptions('replica()', options, REPLICA_OPTIONS)
   const { maxLagMs, stuckMs } = lagLimitsFor(options.maxLagMs)
-  if (options.region === 'own') return { ...ownReplica(maxLagMs), stuckMs }
   return {
     name: 'replica',
     fenced: true,

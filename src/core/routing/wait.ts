@@ -2,13 +2,12 @@
 import { MAX_TIMER_MS, number } from '../support/kinds.js'
 import { checkOptions } from '../support/options.js'
 import type { Rung, Vain } from './ladder.js'
-import { ownWait, PLACE, type PlaceOptions } from './own-region.js'
 import { isReadable } from './pick-replica.js'
 
 /** No replica is expected to catch up in time. */
 const VAIN: Vain = Object.freeze({ kind: 'vain' })
 
-export interface WaitOptions extends PlaceOptions {
+export interface WaitOptions {
   /** The longest wait, in milliseconds. Default 50. */
   readonly budgetMs?: number
 }
@@ -18,9 +17,8 @@ export interface WaitOptions extends PlaceOptions {
  * replica is expected to get there within the budget, based on each replica's lag and how fast it catches up.
  */
 export function wait(options: WaitOptions = {}): Rung {
-  checkOptions('wait()', options, { budgetMs: number({ min: 0 }), region: PLACE })
+  checkOptions('wait()', options, { budgetMs: number({ min: 0 }) })
   const budgetMs = Math.min(MAX_TIMER_MS, options.budgetMs ?? 50)
-  if (options.region === 'own') return ownWait(budgetMs)
 
   return {
     name: 'wait',

@@ -1,6 +1,7 @@
 /** Routers prefer their own region; a session that roams keeps its guarantee; what is nearer, a short wait or another region. */
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.js'
+import { primary, replica } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { openDatabase, until, warm } from '../../support/database.js'
 
@@ -32,8 +33,8 @@ async function servedBy(db: Tidemark, token?: string) {
   return { n: rows[0]!.n, ...session.lastOutcome! }
 }
 
-test('the preset two-level prefers the own region, and keeps the guarantee', async () => {
-  const db = await openIn('eu', { preset: 'two-level' })
+test('replica() prefers the own region, and keeps the guarantee', async () => {
+  const db = await openIn('eu', { ladder: [replica(), primary()] })
   try {
     await until(async () => (await servedBy(db)).node === 'replica-2', 'the replica in eu serves')
     await cluster.pause('replica-2')

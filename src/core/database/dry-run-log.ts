@@ -1,13 +1,5 @@
-import { type Logger, OperatorLog } from '../events/operator-log.js'
+import { OperatorLog } from '../events/operator-log.js'
 import type { DatabaseConfig } from './database-config.js'
-
-/** The configured logger. With `onWarning`, a logger that passes each warning to that function, too. */
-export function loggerOf({ logger, onWarning }: DatabaseConfig): Logger | undefined {
-  if (onWarning === undefined) return logger
-  // The results are returned, so that `OperatorLog` notices a function that rejects.
-  const warners = [onWarning, (message: string) => logger?.warn(message)]
-  return { info: message => logger?.info?.(message), warn: message => Promise.all(warners.map(async warn => warn(message))) }
-}
 
 /**
  * Where a dry run's lines go: to the logger's `info`, or to `log`, as NestJS names it. The result is the purpose of a dry run, so
