@@ -1,5 +1,7 @@
 /** The application of one row, on the plain pools or on Tidemark's. */
+
 import type { IncomingMessage } from 'node:http'
+import type { TidemarkImpl } from '../../src/engines/postgres/database.js'
 import type { Tidemark } from '../../src/engines/postgres/index.js'
 import { replica, wait } from '../../src/index.js'
 import { Link } from '../../src/testing/network/link.js'
@@ -66,7 +68,7 @@ export class Shop {
 
   /** How many polls in a row the primary has left unanswered. `undefined` for the plain pools. */
   get missedPolls(): number | undefined {
-    return this.pools.db?.partsForAdapter().core.cluster.primary?.unanswered
+    return (this.pools.db as TidemarkImpl | undefined)?.partsForAdapter().core.cluster.primary?.unanswered
   }
 
   /** A client that keeps cookies. */

@@ -2,7 +2,7 @@
 import { fileURLToPath } from 'node:url'
 // The project's own TypeScript is the native one, which has no stable API yet. ts-morph bundles an older compiler.
 import { Project, ts } from 'ts-morph'
-import { PAGES } from './pages.mjs'
+import { MAIN_OBJECTS, PAGES } from './pages.mjs'
 
 export const ROOT = fileURLToPath(new URL('../..', import.meta.url))
 
@@ -58,7 +58,7 @@ export function isOurs(symbol) {
   })
 }
 
-function isClass({ symbol }) {
+export function isClass({ symbol }) {
   return (symbol.flags & ts.SymbolFlags.Class) !== 0
 }
 
@@ -67,11 +67,11 @@ export function isFunction({ symbol }) {
 }
 
 export function isCallable(each) {
-  return isClass(each) || isFunction(each)
+  return isClass(each) || isFunction(each) || MAIN_OBJECTS.includes(each.name)
 }
 
 export function isConstant({ symbol }) {
-  return (symbol.flags & ts.SymbolFlags.Variable) !== 0
+  return (symbol.flags & ts.SymbolFlags.Variable) !== 0 && !MAIN_OBJECTS.includes(symbol.name)
 }
 
 export function isError({ symbol }) {
@@ -94,10 +94,19 @@ export function publicMembers(declaration) {
   })
 }
 
-/** The members that a class has from its base classes, unless it overrides them. */
+export function isClassOrInterface(declaration) {
+  return ts.isClassDeclaration(declaration) || ts.isInterfaceDeclaration(declaration)
+}
+
+/** The members of a constant that has an interface's name, such as `Tidemark.open`. */
+export function constantMembers(symbol) {
+  return symbol.declarations.find(ts.isVariableDeclaration)?.type.members ?? []
+}
+
+/** The members that a class or interface has from its bases, unless it overrides them. */
 export function inheritedMembers(symbol) {
   const [base] = checker.getBaseTypes(checker.getDeclaredTypeOfSymbol(symbol))
-  const declaration = base && isOurs(base.symbol) && base.symbol.declarations.find(ts.isClassDeclaration)
+  const declaration = base && isOurs(base.symbol) && base.symbol.declarations.find(isClassOrInterface)
   if (!declaration) return []
   const isInherited = member => !ts.isConstructorDeclaration(member) && !symbol.members.has(member.symbol.escapedName)
   return [...publicMembers(declaration), ...inheritedMembers(base.symbol)].filter(isInherited)

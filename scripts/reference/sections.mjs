@@ -4,7 +4,19 @@ import { labelOf } from './links.mjs'
 import { commentOf, inline, proseOf } from './markdown.mjs'
 import { isNamedAsOptions, optionSections, optionTables, problems } from './option-tables.mjs'
 import { ENGINE_MEMBERS } from './pages.mjs'
-import { checker, declarationOf, inheritedMembers, isInternal, isMethod, isOurs, publicMembers, ROOT } from './program.mjs'
+import {
+  checker,
+  constantMembers,
+  declarationOf,
+  inheritedMembers,
+  isClass,
+  isClassOrInterface,
+  isInternal,
+  isMethod,
+  isOurs,
+  publicMembers,
+  ROOT,
+} from './program.mjs'
 import { codeOf, parametersOf, signatureOf, stringValuesOf, textOf, typeTextOf } from './signatures.mjs'
 
 export function functionSection({ name, symbol }, exported) {
@@ -18,8 +30,8 @@ export function functionSection({ name, symbol }, exported) {
 }
 
 export function classSection({ name, symbol }, exported) {
-  const declaration = symbol.declarations.find(ts.isClassDeclaration)
-  const members = shownMembers(symbol, [...publicMembers(declaration), ...inheritedMembers(symbol)])
+  const declaration = symbol.declarations.find(isClassOrInterface)
+  const members = shownMembers(symbol, [...constantMembers(symbol), ...publicMembers(declaration), ...inheritedMembers(symbol)])
   const fields = members.filter(member => !isMethod(member)).map(member => memberLine(member, symbol))
   const parameters = members.flatMap(member => [...(member.parameters ?? [])])
   return [
@@ -33,7 +45,7 @@ export function classSection({ name, symbol }, exported) {
 
 function shownMembers(symbol, members) {
   const isCore = symbol.declarations[0].getSourceFile().fileName.startsWith(`${ROOT}src/core/`)
-  const names = isCore ? ENGINE_MEMBERS[symbol.name] : undefined
+  const names = isCore && isClass({ symbol }) ? ENGINE_MEMBERS[symbol.name] : undefined
   if (names === undefined) return members
 
   const nameOf = member => member.name?.getText() ?? 'constructor'
@@ -134,5 +146,6 @@ function listItem(code, symbol) {
 }
 
 function isStatic(member) {
-  return (ts.getCombinedModifierFlags(member) & ts.ModifierFlags.Static) !== 0
+  const isOfConstant = ts.isVariableDeclaration(member.parent.parent)
+  return isOfConstant || (ts.getCombinedModifierFlags(member) & ts.ModifierFlags.Static) !== 0
 }

@@ -1,6 +1,6 @@
 /** The entry point `tidemark/express`: middleware for Express. */
 import type { ErrorRequestHandler, Request, RequestHandler } from 'express'
-import type { HttpDatabase, HttpSession } from './exchange.js'
+import type { HttpDatabase, HttpSession, RequestSession } from './exchange.js'
 import { type NodeOptions, nodeExchange, openThenContinue } from './frameworks/node-exchange.js'
 import { requireSession } from './frameworks/request-session.js'
 import { retryLater } from './frameworks/retry-later.js'
@@ -21,7 +21,7 @@ export function readYourWrites<S extends HttpSession>(db: HttpDatabase<S>, optio
   const open = nodeExchange(db, options)
   return (req, res, next) => {
     const goOn = (error?: Error) => {
-      if (error === undefined) saveLoginFirst(db, sessionOf(db, req), { req, res, next })
+      if (error === undefined) saveLoginFirst(db, sessionOf(db, req) as RequestSession<S>, { req, res, next })
       next(error)
     }
     openThenContinue(() => open(req, res, req, req.secure), goOn)

@@ -2,7 +2,7 @@
 import type { Context, MiddlewareHandler } from 'hono'
 import { NotReadyError } from '../core/routing/degrade.js'
 import { CALLBACK } from '../core/support/kinds.js'
-import { type ExchangeOptions, type HttpDatabase, type HttpSession, tokenExchange } from './exchange.js'
+import { type ExchangeOptions, type HttpDatabase, type HttpSession, mountExchange } from './exchange.js'
 import { findExchange, keepSession, mountAgain, requireSession, type UserOf } from './frameworks/request-session.js'
 import { retryAfter } from './frameworks/retry-later.js'
 import { mayWrite } from './request/request-facts.js'
@@ -36,7 +36,7 @@ export interface HonoOptions extends ExchangeOptions {
  * ```
  */
 export function readYourWrites<S extends HttpSession>(db: HttpDatabase<S>, options: HonoOptions = {}): MiddlewareHandler {
-  const open = tokenExchange(db, options, { user: CALLBACK, address: CALLBACK })
+  const open = mountExchange(db, options, { user: CALLBACK, address: CALLBACK })
   const { address = addressOfConnection } = options
   return async (c, next) => {
     const user = await options.user?.(c)

@@ -13,7 +13,8 @@ import {
   type ExchangeOptions,
   type HttpDatabase,
   type HttpSession,
-  tokenExchange,
+  mountExchange,
+  type RequestSession,
   type UserId,
 } from './exchange.js'
 import { holdSocket } from './frameworks/hold-response.js'
@@ -87,7 +88,7 @@ function kindOf(server: SocketServer): { target: object; attach(handshakeOf: Han
 }
 
 function handshakes(db: HttpDatabase, options: WebSocketOptions): HandshakeOf {
-  const open = tokenExchange(db, options, { user: CALLBACK })
+  const open = mountExchange(db, options, { user: CALLBACK })
   const known = new WeakMap<IncomingMessage, Handshake | undefined>()
 
   function begin(request: IncomingMessage): Exchange | undefined {
@@ -101,7 +102,8 @@ function handshakes(db: HttpDatabase, options: WebSocketOptions): HandshakeOf {
       return exchange
     } catch (error) {
       // Nobody catches an error in a server's listener. One client's handshake would end the process.
-      db.session().warn(`a WebSocket was closed, because the option user failed for its handshake: ${error}`)
+      const session = db.session() as RequestSession
+      session.warn(`a WebSocket was closed, because the option user failed for its handshake: ${error}`)
       socket.destroy()
       return undefined
     }

@@ -10,6 +10,7 @@ import { TokenCodec } from '../../src/core/token/codec.js'
 import { UNCERTAIN_HISTORY } from '../../src/core/token/history.js'
 import { tokenExchange } from '../../src/http/exchange.js'
 import { simulatedWorld } from '../engines/simulated-world.js'
+import { inside } from '../support/inside.js'
 
 /** A reader and a writer in two processes. The primary is `a`, and the replicas are `b` and `c`. */
 async function opened(config: Partial<SimulatedDatabaseConfig> = {}) {
@@ -171,7 +172,7 @@ describe('a known user without a token, while others write steadily', () => {
     expect(cookiesOf(written)).toEqual([])
 
     const inDoubt = request()
-    inDoubt.session.causal.doubt()
+    inside(inDoubt.session).causal.doubt()
     const next = request(new Headers({ cookie: cookiesOf(inDoubt).join('; ') }))
     expect(await readIn(next.session)).toEqual(['own', 'primary'])
     expect(cookiesOf(next)).not.toEqual([])

@@ -1,4 +1,5 @@
 /** The page in a real browser: what it shows, and that nobody can inject content. */
+
 import type { Browser, BrowserContextOptions, Page } from 'playwright-core'
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { publish } from '../../src/core/events/events.js'
@@ -8,6 +9,7 @@ import { errorBudget } from '../../src/observe/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { CompiledCli } from '../cli/compiled-cli.js'
 import { openWaiting, until } from '../support/database.js'
+import { inside } from '../support/inside.js'
 import { killPrimary } from '../support/promotion.js'
 import { whilePaused } from '../support/replicas.js'
 import { chromiumMissing, launch, type Served, serve } from './served-dashboard.js'
@@ -153,7 +155,7 @@ describe.skipIf(chromiumMissing !== undefined)(`in Chromium${title}`, () => {
       await until(async () => {
         for (let i = 0; i < 50; i++) await own.pool.query('SELECT id FROM notes')
         skippedMs += 30_000
-        return own.lowOffload() !== undefined
+        return inside(own).lowOffload() !== undefined
       }, 'the notice')
       await expect.poll(lead).toMatch(/underused: the primary has served \d+%.*no replica had yet.*choose a mode/s)
     })

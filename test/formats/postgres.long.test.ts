@@ -1,4 +1,5 @@
 /** What earlier releases have left in a PostgreSQL database. */
+
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest'
 import { OperatorLog } from '../../src/core/events/operator-log.js'
 import { Position } from '../../src/core/position/position.js'
@@ -11,6 +12,7 @@ import { type PrimaryQuery, postgresTokenStore } from '../../src/engines/postgre
 import { markRow } from '../../src/engines/sql/tables/mark-row.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { openWaiting } from '../support/database.js'
+import { inside } from '../support/inside.js'
 import { at, stored } from './stored.js'
 
 let cluster: Cluster
@@ -50,7 +52,7 @@ test.each([
 test("857383b: the regions' table is read and written", async () => {
   await restore('postgres-regions-857383b.sql')
   await using db = await openWaiting(cluster)
-  const table = regionTable(query, () => db.session(undefined, { guarantee: 'read-your-writes' }))
+  const table = regionTable(query, () => inside(db).session(undefined, { guarantee: 'read-your-writes' }))
   expect((await table.arrived()).logs).toEqual(at(0x2436f38n))
 
   await table.begin('7000000000000000002/1')

@@ -1,4 +1,5 @@
 /** The real express-session beside a paused replica, with a store that reads a login's row before it writes, as Prisma's does. */
+
 import { createServer } from 'node:http'
 import { callbackify, promisify } from 'node:util'
 import express from 'express'
@@ -8,6 +9,7 @@ import type { Tidemark, TidemarkConfig } from '../../src/engines/postgres/index.
 import { readYourWrites } from '../../src/http/express.js'
 import type { Cluster } from '../../src/testing/index.js'
 import { NEVER_STUCK, openDatabase, warm } from '../support/database.js'
+import { inside } from '../support/inside.js'
 import { closing, listening, running } from './apps/app.js'
 import { Jar, send } from './fixtures.js'
 
@@ -56,7 +58,7 @@ async function signIn(cluster: Cluster, config: Partial<TidemarkConfig> = {}) {
     res.json({ during: await readNode(), callsBackInSession: await saving, after: await readNode() })
   })
   routes.use((req, res) => {
-    if (req.query.listen) res.on('finish', () => listeners.push(db.currentSession?.needs.writesBack))
+    if (req.query.listen) res.on('finish', () => listeners.push(db.currentSession && inside(db.currentSession).needs.writesBack))
     if (req.query.name) req.session.name = req.query.name
     if (req.path === '/expire') req.session.cookie.expires = new Date(0)
     if (req.path === '/logout') req.session = null

@@ -7,6 +7,7 @@ import pg from 'pg'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { type AttachOptions, attach } from '../../src/orm/knex/index.js'
 import { createWorkspace } from '../../src/testing/workspace.js'
+import { partsOf } from '../support/inside.js'
 import { tcpProxy } from '../support/tcp-proxy.js'
 import { describeEachEngine, expectOnReplica, inSession, newId, REPLICA, WHERE } from './servers.js'
 
@@ -402,7 +403,7 @@ describeEachEngine('tidemark/knex', servers => {
 
       orm.initialize({ pool: { min: 0, max: 7 } })
       await expectOnReplica(db, () => orm('here'))
-      expect(db.partsForAdapter().core.cluster.primary?.connectionsFor?.()).toBe(7)
+      expect(partsOf(db).core.cluster.primary?.connectionsFor?.()).toBe(7)
 
       await orm.destroy()
       orm.initialize({ pool: { validate: () => true } })

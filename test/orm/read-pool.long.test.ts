@@ -1,10 +1,12 @@
 /** With `replication`, an ORM has two pools, so work on one of them may wait for work on the other. */
+
 import { ConnectionAcquireTimeoutError, QueryTypes, Sequelize } from 'sequelize'
 import { DataSource } from 'typeorm'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import type { AttachedDatabase, AttachOptions } from '../../src/orm/attach/contract/options.js'
 import { attach as attachSequelize } from '../../src/orm/sequelize/index.js'
 import { attach as attachTypeorm } from '../../src/orm/typeorm/index.js'
+import { partsOf } from '../support/inside.js'
 import { describeEachEngine, expectOnReplica, inSession, newId, REPLICA, type Servers, WHERE } from './servers.js'
 
 type Work = () => Promise<unknown>
@@ -69,7 +71,7 @@ async function mostOpen(orm: ReplicatedOrm, request: (work: Work) => Promise<unk
   return most
 }
 
-const sizesOf = (db: AttachedDatabase) => db.partsForAdapter().core.nodes.map(({ node }) => node.connectionsFor())
+const sizesOf = (db: AttachedDatabase) => partsOf(db).core.nodes.map(({ node }) => node.connectionsFor())
 
 describeEachEngine("an ORM's read pool", servers => {
   describe.each([

@@ -1,4 +1,5 @@
 /** A transaction holds a lock and reads beside it, while single statements of the write pool wait for that lock. */
+
 import { QueryTypes, Sequelize } from 'sequelize'
 import { DataSource } from 'typeorm'
 import { expect, onTestFinished, test } from 'vitest'
@@ -9,6 +10,7 @@ import { attach as attachTypeorm } from '../../src/orm/typeorm/index.js'
 import { describeEachEngine, expectOnReplica, newId, REPLICA, type Servers, WHERE } from '../orm/servers.js'
 import { DRIVERS } from '../rules/table/drivers.js'
 import { settled } from '../support/failover.js'
+import { partsOf } from '../support/inside.js'
 import { lock, untilBlocked } from '../support/locks.js'
 import { until } from '../support/until.js'
 
@@ -91,7 +93,7 @@ describeEachEngine(
       const unlock = await lock(servers, 'products')
       const blocked = Array.from({ length: 2 * MAX }, () => db.session().run(() => write(sql)))
       try {
-        const [primary] = db.partsForAdapter().core.nodes
+        const [primary] = partsOf(db).core.nodes
         await untilBlocked(servers, [sql])
         await until(() => primary.waitingCount > 0, 'statements queue for a connection')
 

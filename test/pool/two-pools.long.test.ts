@@ -1,4 +1,5 @@
 /** The code around an application's two pools keeps working. `test/rules/two-pools` has their routing. */
+
 import pg from 'pg'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { tidemark as onMysql } from '../../src/engines/mysql/index.js'
@@ -8,6 +9,7 @@ import { describeEachEngine, newId, REPLICA, WHERE } from '../orm/servers.js'
 import { type Client, DRIVERS } from '../rules/table/drivers.js'
 import { openDatabase, portOf, until } from '../support/database.js'
 import { freezableClock } from '../support/freezable-clock.js'
+import { partsOf } from '../support/inside.js'
 import { lock, untilBlocked } from '../support/locks.js'
 import { onReplica } from '../support/replicas.js'
 
@@ -112,7 +114,7 @@ describeEachEngine(
       expect(await driver.query(db[second].pool, WHERE)).toHaveLength(1)
 
       await end(db[second].pool)
-      expect(db.partsForAdapter().isClosed).toBe(true)
+      expect(partsOf(db).isClosed).toBe(true)
     })
 
     test('the first end() waits for a running statement', async () => {

@@ -2,8 +2,10 @@
  * Clients that send an API key and keep no token. Each request looks its key up on the primary, and then names its user.
  * The replica is paused throughout, and lacks a commit. So a read that needs the primary's position runs on the primary.
  */
+
 import { beforeAll, describe, expect, test } from 'vitest'
 import { memoryTokenStore, type TokenStore } from '../../src/index.js'
+import { inside } from '../support/inside.js'
 import { afterChecks } from '../support/replicas.js'
 import { until } from '../support/until.js'
 import { describeRule, newId, REPLICA } from './table/index.js'
@@ -132,7 +134,7 @@ describeRule('clients with a key', {}, servers => {
   test('a read through the primary pool still settles an in-doubt commit', async () => {
     const [path] = withoutStore.paths
     const session = path.db.session()
-    session.causal.doubt()
+    inside(session).causal.doubt()
 
     await session.run(() => read(path, 'primary'))
 

@@ -1,6 +1,8 @@
 /** `db.primary.pool` and `db.replica.pool` in real requests. The replica is paused throughout, and lacks a commit. */
+
 import { beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { collect } from '../support/failover.js'
+import { inside } from '../support/inside.js'
 import { afterChecks } from '../support/replicas.js'
 import { until } from '../support/until.js'
 import { DRIVERS } from './table/drivers.js'
@@ -133,7 +135,7 @@ describeRule('two pools keep their routing', { schema }, servers => {
       async function story({ db, read }: Stage) {
         const hinted = await read('replica', '/* tidemark: primary */ ')
         const inBackground = await db.background.run(() => read('replica'))
-        db.currentSession!.needs.beginWriteBack()
+        inside(db.currentSession!).needs.beginWriteBack()
         return [hinted, inBackground, await read('replica')]
       }
       await expectOf(inPost(story), ['primary', 'primary', 'primary'])

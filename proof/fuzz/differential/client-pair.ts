@@ -1,8 +1,10 @@
 /** The application of `play-clients.ts`: it sends each statement through Tidemark's pool, and through a plain pool to the oracle. */
+
 import { createHash } from 'node:crypto'
 import { createRequire } from 'node:module'
 import { setTimeout as sleep } from 'node:timers/promises'
 import pg from 'pg'
+import type { TidemarkImpl } from '../../../src/engines/postgres/database.js'
 import { type Tidemark, type TidemarkConfig, tidemark } from '../../../src/engines/postgres/index.js'
 import { RoutedClient } from '../../../src/engines/postgres/pool/routed-client.js'
 import { PATIENCE_MS } from './connection.js'
@@ -168,7 +170,7 @@ class Side {
 
 /** Takes all connections, and returns what frees them. The timeout applies only meanwhile, so a busy machine fails nothing else. */
 async function fillPrimaryPool(db: Tidemark, timeoutMs: number | undefined): Promise<() => void> {
-  const { executor, cluster }: Tidemark['core'] = Reflect.get(db, 'core')
+  const { executor, cluster } = (db as TidemarkImpl).partsForAdapter().core
   const primary = executor.targetOf(cluster.primary!)
   const { options } = primary.pool
   const usualMs = options.connectionTimeoutMillis

@@ -35,8 +35,9 @@
 
 import { type Events, publish } from '../events/events.js'
 import { Position } from '../position/position.js'
+import type { Session } from '../session/public-session.js'
 import { optInOf, type ReadFacts } from '../session/request-needs.js'
-import type { Session } from '../session/session.js'
+import type { Session as SessionImpl } from '../session/session.js'
 import { type Clock, systemClock } from '../support/clock.js'
 import { CLOCK, number, SCOPE, TIMEOUT } from '../support/kinds.js'
 import { checkOptions, type Kinds, withDefaults } from '../support/options.js'
@@ -48,7 +49,12 @@ import type { CacheStore } from './cache-store.js'
 /** A session that can make a copy of itself with `fork()`. The sessions of all database engines can. */
 export interface CachingSession extends Session {
   fork(): CachingSession
-  /** @internal The enclosing call of `db.withOptions()`. */
+}
+
+/** Every engine's sessions extend the core's class. */
+interface SessionInside extends SessionImpl {
+  fork(): SessionInside
+  /** The enclosing call of `db.withOptions()`. */
   readonly optionsCall?: { readonly options: ReadFacts } | undefined
 }
 
@@ -178,7 +184,7 @@ class StoredCache implements FencedCache {
   }
 
   async get<T, S extends CachingSession>(
-    session: S,
+    session: S & SessionInside,
     key: string,
     load: (session: S) => Promise<T>,
     options: CacheReadOptions = {},
@@ -216,7 +222,7 @@ class StoredCache implements FencedCache {
     if (serves) return entry.value as T
 
     const loadAndFill = async () => {
-      const reader = session.fork() as S
+      const reader = session.fork() as S & SessionInside
       const before = reader.history
       try {
         const value = await load(reader)
@@ -262,7 +268,7 @@ class StoredCache implements FencedCache {
     return loaded
   }
 
-  async #fill(key: string, value: unknown, reader: CachingSession): Promise<void> {
+  async #fill(key: string, value: unknown, reader: SessionInside): Promise<void> {
     const { readAt, readStaleMs } = reader
     const { ttlMs, jitter, tombstoneMs, clock } = this.#options
     const longestLagMs = Math.min(tombstoneMs, ttlMs * (1 - jitter)) / 2
@@ -276,7 +282,7 @@ class StoredCache implements FencedCache {
     await this.#replace(reader.db, key, ttlMs * (1 - jitter * clock.random()), next)
   }
 
-  async invalidate(session: Session, key: string): Promise<boolean> {
+  async invalidate(session: SessionImpl, key: string): Promise<boolean> {
     const { uncertain } = session.causal.here
     const position = uncertain ? undefined : allWrites(session.causal.here)
     const next = async (present: Entry | undefined) => {

@@ -3,7 +3,7 @@ import mysql from 'mysql2'
 import { expect, test } from 'vitest'
 import { ConfigurationError } from '../../core/support/errors.js'
 import { nodeSpecs, type TidemarkConfig } from './config.js'
-import { Tidemark } from './database.js'
+import { TidemarkImpl } from './database.js'
 import { checkedDriver } from './driver/driver.js'
 import { asDriver } from './pool/as-driver.js'
 
@@ -49,7 +49,7 @@ test.each([
 ])('a mistake is named, and no password: %#', (config, advice) => {
   let error: unknown
   try {
-    new Tidemark({ ...config, secret: 'a secret that only the tests know' } as TidemarkConfig, mysql)
+    new TidemarkImpl({ ...config, secret: 'a secret that only the tests know' } as TidemarkConfig, mysql)
   } catch (thrown) {
     error = thrown
   }
@@ -99,8 +99,8 @@ test.each([
 
 test('a library’s request for TLS is refused unless the pool has it', async () => {
   const config = { primary: 'mysql://one/shop', secret: 'a secret that only the tests know' }
-  await using plain = new Tidemark(config, mysql)
-  await using encrypted = new Tidemark({ ...config, pool: { ssl: {} } }, mysql)
+  await using plain = new TidemarkImpl(config, mysql)
+  await using encrypted = new TidemarkImpl({ ...config, pool: { ssl: {} } }, mysql)
   expect(() => asDriver(plain.pool).createPool({ ssl: {} })).toThrow('pool: { ssl: { … } }')
   expect(asDriver(encrypted.pool).createPool({ ssl: {} }).config).toBeDefined()
 })

@@ -17,13 +17,14 @@ export type {
   RegionOptions,
   TidemarkConfig,
 } from './config.js'
-export { type Background, type Eventual, Tidemark, tidemark } from './database.js'
 export type { RoutedPool } from './pool/routed-pool.js'
+export type { PostgresSession, Transaction } from './public-session.js'
+export type { Background, Eventual } from './public-types.js'
 export type { NodeStatus } from './server/status.js'
-export { PostgresSession, type Transaction } from './session.js'
 export {
   type PostgresTokenStoreFactory,
   type PostgresTokenStoreOptions,
   type PrimaryQuery,
   postgresTokenStore,
 } from './tables/postgres-token-store.js'
+export { Tidemark, tidemark } from './tidemark.js'

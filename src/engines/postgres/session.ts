@@ -1,35 +1,18 @@
 /** Sessions on PostgreSQL, with their queries and transactions. */
+
 import type pg from 'pg'
-import type { QueryOptions, StepOptions, TransactionOptions } from '../sql/options/session-options.js'
-import { type CachedValue, SqlSession } from '../sql/session.js'
+import type { QueryOptions, TransactionOptions } from '../sql/options/session-options.js'
+import { SqlSessionImpl } from '../sql/session.js'
 import type { QueryInput } from './driver/driver.js'
 import type { PostgresTypes } from './postgres-types.js'
-
-/** An open transaction. All its statements run on one connection. */
-export interface Transaction {
-  query<R extends pg.QueryResultRow = pg.QueryResultRow>(
-    input: QueryInput,
-    values?: readonly unknown[],
-    options?: StepOptions,
-  ): Promise<pg.QueryResult<R>>
-  /** Keeps a value in the session cache if the transaction commits: see {@link PostgresSession.put}. */
-  put(key: string, value: CachedValue): void
-}
+import type { PostgresSession, Transaction } from './public-session.js'
 
 export interface PostgresSessionTypes extends PostgresTypes {
   readonly pool: pg.Pool
   readonly transaction: Transaction
 }
 
-/** A session on PostgreSQL. Its reads see all of its writes, whichever server they run on. */
-export class PostgresSession extends SqlSession<PostgresSessionTypes> {
-  /**
-   * Runs one statement. Reads are routed by the session's ladder. Every other statement runs once, on the primary, and the
-   * session records its position.
-   *
-   * Rejects with the driver's error, the signal's reason, or `NotServedError` or `NotReadyError` if no server can serve the
-   * read.
-   */
+export class PostgresSessionImpl extends SqlSessionImpl<PostgresSessionTypes> implements PostgresSession {
   query<R extends pg.QueryResultRow = pg.QueryResultRow>(
     input: QueryInput,
     values?: readonly unknown[],

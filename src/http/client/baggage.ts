@@ -4,8 +4,10 @@
  * Use it when a request passes through a service that does not know Tidemark, and for queues whose messages
  * carry a trace context.
  */
+
 import type { BaggageEntry } from '@opentelemetry/api'
-import type { Session } from '../../core/session/session.js'
+import type { Session } from '../../core/session/public-session.js'
+import type { Session as SessionImpl } from '../../core/session/session.js'
 import { checkDatabase } from '../../core/support/check-database.js'
 import { requirePeer } from '../../core/support/require-peer.js'
 import { isTokenText, listItems, TOKEN_HEADER } from '../protocol/carrier.js'
@@ -50,7 +52,7 @@ export async function tokenBaggage(
   const key = header.toLowerCase()
   return {
     carry(work) {
-      const session = db.currentSession
+      const session = db.currentSession as SessionImpl | undefined
       if (session === undefined) return work()
       const entry: BaggageEntry = { value: session.token() }
       const baggage = (propagation.getActiveBaggage() ?? propagation.createBaggage()).setEntry(key, entry)

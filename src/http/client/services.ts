@@ -1,6 +1,7 @@
 /** Carries tokens from one service to another and back, for the current session. */
 
-import type { Session } from '../../core/session/session.js'
+import type { Session } from '../../core/session/public-session.js'
+import type { Session as SessionImpl } from '../../core/session/session.js'
 import { checkDatabase } from '../../core/support/check-database.js'
 import { EMPTY_HISTORY, sameHistory } from '../../core/token/history.js'
 import { listItems, TOKEN_HEADER } from '../protocol/carrier.js'
@@ -67,7 +68,7 @@ export function betweenServices(db: { readonly currentSession: Session | undefin
   // After the answer, a call waits for nothing: the caller's timeout still runs, and would abort the unread body. The middleware
   // or `session.run()` waits for the token store instead.
   const call: Services['call'] = async (method, url, send) => {
-    const session = db.currentSession
+    const session = db.currentSession as SessionImpl | undefined
     if (session === undefined || !allowed.has(new URL(url).origin)) return send({})
     const lookup = session.startLookup()
     if (lookup !== undefined) await lookup
@@ -122,7 +123,7 @@ type FetchInput = Parameters<typeof globalThis.fetch>[0]
 const ANSWER_LOST = [502, 504]
 
 /** Adds the service's writes to the session. */
-function acceptAnswer(session: Session, answer: unknown, header: string, isWrite: boolean): void {
+function acceptAnswer(session: SessionImpl, answer: unknown, header: string, isWrite: boolean): void {
   const { headers, status, statusCode } = (answer ?? {}) as Partial<Record<'headers' | 'status' | 'statusCode', unknown>>
   const tokens = listItems(headerValue(headers, header))
   const isLost = headers === undefined || ANSWER_LOST.includes(Number(status ?? statusCode))
@@ -138,7 +139,7 @@ function acceptAnswer(session: Session, answer: unknown, header: string, isWrite
  * So the gateway queries the primary's position itself, while the call is in flight. If the primary answers too late, the client's
  * next request tries again. That position cannot settle a lost answer of this call: see `CausalHistory.doubts`.
  */
-function shouldSettle({ history, needs, user, clientTokens, region }: Session): boolean {
+function shouldSettle({ history, needs, user, clientTokens, region }: SessionImpl): boolean {
   if (!history.uncertain || history.lateUntil !== undefined || !needs.usesTokens || region !== undefined) return false
 
   // A client with only credentials may keep no token, and would pay for the query in every request.

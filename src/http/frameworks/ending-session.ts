@@ -4,18 +4,22 @@
  */
 import type { ServerResponse } from 'node:http'
 import { isTokenless } from '../../core/token/history.js'
-import type { HttpDatabase, HttpSession } from '../exchange.js'
+import type { HttpDatabase, RequestSession } from '../exchange.js'
 
 /** Returns a function that runs work in that session. */
-export function endingSession(db: HttpDatabase, { guarantee, needs }: HttpSession, res: ServerResponse): HttpSession['run'] {
-  let session: HttpSession | undefined
+export function endingSession(
+  db: HttpDatabase,
+  { guarantee, needs }: RequestSession,
+  res: ServerResponse,
+): RequestSession['run'] {
+  let session: RequestSession | undefined
   let mayWriteBack = true
 
-  function open(): HttpSession {
+  function open(): RequestSession {
     if (session !== undefined) return session
 
     // Commit wait delays the response for these writes, so a dry run must know the request.
-    session = db.session(undefined, { request: guarantee === 'commit-wait' ? needs.request : undefined })
+    session = db.session(undefined, { request: guarantee === 'commit-wait' ? needs.request : undefined }) as RequestSession
     if (mayWriteBack) session.needs.beginWriteBack()
     return session
   }

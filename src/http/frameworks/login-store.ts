@@ -6,7 +6,7 @@
  * administrator may have made the change. So these reads run on the primary, with any method and guarantee.
  */
 import { COMMITTED } from '../../core/routing/write-policy.js'
-import type { HttpDatabase, HttpSession } from '../exchange.js'
+import type { HttpDatabase, RequestSession } from '../exchange.js'
 
 export type Done = (error?: unknown) => void
 
@@ -38,7 +38,7 @@ export function isExpired({ cookie }: Login): boolean {
  * Runs a call of the store as a write of `session`. Only a fork reads from the primary, because the page may go on without waiting
  * for the call. The session gets each write at once, since a store may call back before it writes, or after the headers have left.
  */
-export function writeInSession(session: HttpSession, call: (done: Done) => void, done: Done): void {
+export function writeInSession(session: RequestSession, call: (done: Done) => void, done: Done): void {
   const fork = forkOf(session)
   const passOnChanges = fork === session ? undefined : followFork(session, fork)
 
@@ -56,13 +56,13 @@ export function writeInSession(session: HttpSession, call: (done: Done) => void,
 }
 
 /** A custom engine's session may have no fork that can become the current session. It then stands in for one. */
-function forkOf(session: HttpSession & { fork?(): Partial<HttpSession> }): HttpSession {
+function forkOf(session: RequestSession & { fork?(): Partial<RequestSession> }): RequestSession {
   const fork = session.fork?.()
-  return fork?.run === undefined ? session : (fork as HttpSession)
+  return fork?.run === undefined ? session : (fork as RequestSession)
 }
 
 /** Gives the fork's changes to `session` after each write, and whenever the returned function is called. */
-function followFork(session: HttpSession, fork: HttpSession): () => void {
+function followFork(session: RequestSession, fork: RequestSession): () => void {
   let passedOn = fork.history
 
   function passOnChanges(): void {
@@ -78,8 +78,8 @@ function followFork(session: HttpSession, fork: HttpSession): () => void {
 }
 
 /** A session for a touch that only extends a login. No read has to see that, so it needs neither a wait nor a position. */
-export function sessionForTouch(db: HttpDatabase): HttpSession {
-  const session = db.session(undefined, { writePolicy: COMMITTED })
+export function sessionForTouch(db: HttpDatabase): RequestSession {
+  const session = db.session(undefined, { writePolicy: COMMITTED }) as RequestSession
   session.needs.recordsWrites = false
   // For good, because a store may call back before it has finished.
   session.needs.beginWriteBack()

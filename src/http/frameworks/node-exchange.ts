@@ -4,7 +4,14 @@ import type { IncomingMessage, ServerResponse } from 'node:http'
 import { Socket } from 'node:net'
 import { CALLBACK } from '../../core/support/kinds.js'
 import type { Kind } from '../../core/support/options.js'
-import { type ExchangeOptions, type HttpDatabase, type HttpSession, tokenExchange, type UserId } from '../exchange.js'
+import {
+  type ExchangeOptions,
+  type HttpDatabase,
+  type HttpSession,
+  mountExchange,
+  type RequestSession,
+  type UserId,
+} from '../exchange.js'
 import type { HeaderReader } from '../protocol/headers.js'
 import { mayWrite } from '../request/request-facts.js'
 import { visitorAddress } from '../request/visitor-address.js'
@@ -37,8 +44,8 @@ export function nodeExchange<S extends HttpSession, R>(
   db: HttpDatabase<S>,
   options: NodeOptions<R>,
   own: Readonly<Record<string, Kind>> = {},
-): (req: IncomingMessage, res: ServerResponse, request: R, overTls: boolean) => S | Promise<S> {
-  const open = tokenExchange(db, options, { user: CALLBACK, ...own })
+): (req: IncomingMessage, res: ServerResponse, request: R, overTls: boolean) => RequestSession<S> | Promise<RequestSession<S>> {
+  const open = mountExchange(db, options, { user: CALLBACK, ...own })
   const begin = (req: IncomingMessage, res: ServerResponse, request: R, user: UserId, overTls: boolean) => {
     const known = findExchange(db, req)
     if (known !== undefined) return mountAgain(known, options, user)

@@ -12,7 +12,7 @@
  */
 import type { NextFunction, Request, Response } from 'express'
 import { publish } from '../../core/events/events.js'
-import type { HttpDatabase, HttpSession } from '../exchange.js'
+import type { HttpDatabase, RequestSession } from '../exchange.js'
 import { endingSession } from './ending-session.js'
 import { type Done, isExpired, type Login, type LoginStore, sessionForTouch, writeInSession } from './login-store.js'
 import { noteEnd } from './node-headers.js'
@@ -51,7 +51,7 @@ const SAVES_LOGIN = Symbol('tidemark: saves the login first')
  *   an error status.
  * - Any other request goes to the application's error handlers, because the client must not take it for done.
  */
-export function saveLoginFirst(db: HttpDatabase, session: HttpSession, call: MiddlewareCall): void {
+export function saveLoginFirst(db: HttpDatabase, session: RequestSession, call: MiddlewareCall): void {
   const { session: login, sessionStore: store } = call.req as unknown as LoginRequest
   if (!login || store === undefined || SAVES_LOGIN in call.res) return
   Reflect.set(call.res, SAVES_LOGIN, true)
@@ -61,7 +61,7 @@ export function saveLoginFirst(db: HttpDatabase, session: HttpSession, call: Mid
 /** Holds back the end of one response until its login is saved. */
 class LoginSaver {
   readonly #db: HttpDatabase
-  readonly #session: HttpSession
+  readonly #session: RequestSession
   readonly #call: MiddlewareCall
   readonly #request: LoginRequest
   readonly #store: LoginStore
@@ -79,7 +79,7 @@ class LoginSaver {
   /** Whether this class has just stored the login's lifetime. */
   #isTouched = false
 
-  constructor(db: HttpDatabase, session: HttpSession, call: MiddlewareCall, login: Login, store: LoginStore) {
+  constructor(db: HttpDatabase, session: RequestSession, call: MiddlewareCall, login: Login, store: LoginStore) {
     this.#db = db
     this.#session = session
     this.#call = call
@@ -185,7 +185,7 @@ class LoginSaver {
    * which may also save or destroy a login, and runs other middleware. express-session calls `touch` on the store itself, which
    * all requests share, but it does so synchronously.
    */
-  #touchWithoutWaiting(runEnding: HttpSession['run']): (() => void) | undefined {
+  #touchWithoutWaiting(runEnding: RequestSession['run']): (() => void) | undefined {
     const store = this.#store
     const { touch } = store
     if (typeof touch !== 'function') return undefined

@@ -3,13 +3,13 @@
  * accept each other's tokens, or a write through one is missed by the next read through the other. Databases on different clusters must not.
  */
 import { isTokenless } from '../../core/token/history.js'
-import type { Exchange, HttpDatabase } from '../exchange.js'
+import type { Exchange, HttpDatabase, RequestSession } from '../exchange.js'
 import { addPeer } from '../response/peer-sessions.js'
 
 export interface Mounted {
   /** The databases of the SQL engines can compare their servers. */
   readonly db: HttpDatabase & { relationTo?(other: object): string }
-  readonly exchange: Exchange
+  readonly exchange: Exchange<RequestSession>
 }
 
 const SHARED_TOKENS =

@@ -1,10 +1,11 @@
 /** Opens one database for the instances of a call of `attach()`. It changes none of them, so they keep their pools if it fails. */
+
 import { ConfigurationError } from '../../core/support/errors.js'
 import { whenStarted } from '../../engines/sql/when-started.js'
 import { Attachment, query } from './attachment.js'
 import type { Member } from './contract/member.js'
-import type { AttachedDatabase, AttachOptions } from './contract/options.js'
-import type { Connection, OrmEngine, OrmSettings } from './contract/orm-engine.js'
+import type { AttachOptions } from './contract/options.js'
+import type { AdapterDatabase, Connection, OrmEngine, OrmSettings } from './contract/orm-engine.js'
 import { Lifecycle } from './lifecycle.js'
 import type { Named } from './readers/instances.js'
 
@@ -59,7 +60,7 @@ async function start(engine: OrmEngine, lifecycle: Lifecycle, openings: readonly
 }
 
 /** Like `tidemark()`, this must work while only replicas answer. */
-async function tryConnection(engine: OrmEngine, db: AttachedDatabase, openings: readonly Opening[]): Promise<void> {
+async function tryConnection(engine: OrmEngine, db: AdapterDatabase, openings: readonly Opening[]): Promise<void> {
   const hasPrimary = db.status().some(({ role, usable }) => role === 'primary' && usable)
   const connection = await engine.checkOut(hasPrimary ? db.background.pool : db.eventual.pool)
 

@@ -2,7 +2,8 @@
 
 import type { DatabaseConfig } from '../../core/database/database-config.js'
 import type { Role } from '../../core/position/timeline.js'
-import type { Session, SessionOptions, Tokens } from '../../core/session/session.js'
+import type { Session } from '../../core/session/public-session.js'
+import type { SessionOptions, Tokens } from '../../core/session/session.js'
 import type { TokenStore } from '../../core/store/token-store.js'
 import type { Cluster, StartMysqlClusterOptions } from '../../testing/index.js'
 

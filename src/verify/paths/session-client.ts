@@ -1,3 +1,4 @@
+import { Session } from '../../core/session/session.js'
 import { type KeyValueSql, promisePool, rowsOf, type ToolDatabase, type ToolSession } from '../engines/tool-engine.js'
 import type { Client, Seen, Written } from '../path.js'
 
@@ -43,7 +44,7 @@ export async function writeBy(
   cached = false,
 ): Promise<Written> {
   // Each write stands for a request of its own, whose value may be cached.
-  if (cached) session.putOrigins.afterFirstWrite = undefined
+  if (cached && session instanceof Session) session.putOrigins.afterFirstWrite = undefined
   const [row] = rowsOf<Row>(await query(scratch.write, [key, value], cached ? { cache: key } : undefined))
   // A write that returns no row leaves nothing in the cache.
   if (cached && row === undefined) session.put(key, { value })

@@ -1,4 +1,5 @@
 /** Two database objects in one request, of which the second has a read-only user. The replica is paused. */
+
 import express, { type Express } from 'express'
 import knex, { type Knex } from 'knex'
 import { describe, expect, onTestFinished, test } from 'vitest'
@@ -9,6 +10,7 @@ import { readYourWrites } from '../../../src/http/express.js'
 import { Browser } from '../../examples/browser.js'
 import { describeEachEngine, newId, REPLICA, WHERE } from '../../orm/servers.js'
 import { DRIVERS, type Row } from '../../rules/table/drivers.js'
+import { inside } from '../../support/inside.js'
 import { listen, runGuide, runProgram } from './guide.js'
 
 /** Without TLS, a password would need MySQL's public key. */
@@ -130,7 +132,7 @@ describeEachEngine(
       const author = new Browser(url)
 
       // With a token of that user, the session does not need the primary's position.
-      const token = setup.forWrites.session(undefined, { user: 'ann' }).clientTokens.encode(EMPTY_HISTORY)
+      const token = inside(setup.forWrites.session(undefined, { user: 'ann' })).clientTokens.encode(EMPTY_HISTORY)
       const response = await author.fetch(`${url}/${newId()}`, { method: 'POST', headers: { 'tidemark-token': token } })
       expect(await response.json()).toEqual(found)
     })

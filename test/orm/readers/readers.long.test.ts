@@ -1,4 +1,5 @@
 /** The option `readers`, while both replicas are paused. `test/rules/two-pools` has the routing of its two pools. */
+
 import { execFile } from 'node:child_process'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
@@ -9,6 +10,7 @@ import type { AttachOptions } from '../../../src/orm/attach/contract/options.js'
 import { describeRule, newId, REPLICA } from '../../rules/table/index.js'
 import { NEVER_STUCK, SECRET } from '../../support/database.js'
 import { freezableClock } from '../../support/freezable-clock.js'
+import { partsOf } from '../../support/inside.js'
 import { PATIENCE_MS } from '../../support/patience.js'
 import { afterChecks } from '../../support/replicas.js'
 import { inSession } from '../servers.js'
@@ -157,12 +159,12 @@ describeRule('readers', { replicas: 2, except, schema }, servers => {
       const [closed, other, node] = first === 'writer' ? [writer, reader, REPLICA] : [reader, writer, 'primary']
 
       await closed.close()
-      expect(db.partsForAdapter().isClosed).toBe(false)
+      expect(partsOf(db).isClosed).toBe(false)
       await expect(closed.query(where)).rejects.toThrow()
       await expectOn(node, other)
 
       await other.close()
-      expect(db.partsForAdapter().isClosed).toBe(true)
+      expect(partsOf(db).isClosed).toBe(true)
     })
   })
 
@@ -180,13 +182,13 @@ describeRule('readers', { replicas: 2, except, schema }, servers => {
       expect(await inSession(db, () => writer.save(newId()).then(() => nodeOf(readers[1])))).toBe('primary')
 
       expect(hooks.map(({ nodes }) => [...nodes].sort())).toEqual([['primary'], ['primary', REPLICA], [SECOND]])
-      expect(db.partsForAdapter().core.nodes.map(({ node }) => node.connectionsFor?.())).toEqual([4, 2, 3])
+      expect(partsOf(db).core.nodes.map(({ node }) => node.connectionsFor?.())).toEqual([4, 2, 3])
     })
 
     test("a reader does not inherit the writer's pool size or its driver's options", async () => {
       const ofDriver = engine === 'postgres' ? { statement_timeout: 54_321 } : { maxPreparedStatements: 54_321 }
       const [writer, reader] = [await create('primary', { max: 2, ofDriver }), await create(REPLICA)]
-      const { nodes } = (await writer.attach(options([reader]))).partsForAdapter().core
+      const { nodes } = partsOf(await writer.attach(options([reader]))).core
 
       const [option] = Object.keys(ofDriver)
       const configOf = ({ spec }: { spec: object }) => Reflect.get(spec, 'clientConfig') ?? Reflect.get(spec, 'options')
@@ -197,7 +199,7 @@ describeRule('readers', { replicas: 2, except, schema }, servers => {
     test("an instance reconnects without ending the other's transaction", async () => {
       const [writer, reader] = [await create('primary'), await create(REPLICA)]
       const db = await writer.attach(options([reader]))
-      const { core } = db.partsForAdapter()
+      const { core } = partsOf(db)
 
       for (const [closing, other] of [
         [reader, writer],
@@ -209,7 +211,7 @@ describeRule('readers', { replicas: 2, except, schema }, servers => {
         await expectOn(closing === writer ? 'primary' : REPLICA, closing)
         await nodeOf(transaction).finally(transaction.commit)
       }
-      expect(db.partsForAdapter().core).toBe(core)
+      expect(partsOf(db).core).toBe(core)
     })
 
     test('all instances reconnect, also to another database, and the startup can be repeated', async () => {
@@ -406,7 +408,7 @@ describeRule('readers', { replicas: 2, except, schema }, servers => {
       const db = await writer.attach(options([reader], { replicas: [{ balanced: true }] }))
 
       await expectOn(REPLICA, reader)
-      expect(db.partsForAdapter().core.nodes.map(({ node }) => node.balanced)).toEqual([false, true])
+      expect(partsOf(db).core.nodes.map(({ node }) => node.balanced)).toEqual([false, true])
     })
 
     test('each entry of replicas completes the reader at its index', async () => {
@@ -415,7 +417,7 @@ describeRule('readers', { replicas: 2, except, schema }, servers => {
       const db = await writer.attach(options(readers, { replicas: [{ balanced: false }, { balanced: true }] }))
 
       await expectOn(REPLICA, readers[0])
-      const [, ...replicas] = db.partsForAdapter().core.nodes
+      const [, ...replicas] = partsOf(db).core.nodes
       expect(replicas.map(({ node }) => ({ max: node.connectionsFor?.(), balanced: node.balanced }))).toEqual([
         { max: 2, balanced: false },
         { max: 3, balanced: true },

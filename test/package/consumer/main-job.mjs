@@ -1,7 +1,9 @@
 // What the package is for, with nothing but `pg` installed. Arguments: the URLs of a primary, and of a replica that has the empty
 // table `photos` and replays nothing.
+
 import assert from 'node:assert/strict'
-import { ConfigurationError, fastest, Session } from 'tidemark'
+import { ConfigurationError, fastest } from 'tidemark'
+import { Session } from 'tidemark/engine'
 import { tidemark } from 'tidemark/postgres'
 
 const [primary, ...replicas] = process.argv.slice(2)

@@ -1,9 +1,11 @@
 /** An address that always leads to the primary decides, as a virtual IP or a `-rw` service does: here a proxy on real servers. */
+
 import { afterEach, beforeEach, describe, expect, onTestFinished, test } from 'vitest'
 import { type Tidemark, type TidemarkConfig, tidemark } from '../../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { openWaiting, portOf, SECRET, until, withPort } from '../../support/database.js'
 import { failure, settled } from '../../support/failover.js'
+import { partsOf } from '../../support/inside.js'
 import { BEYOND_PATIENCE_MS } from '../../support/patience.js'
 import { killPrimary, promoteBesidePrimary } from '../../support/promotion.js'
 import { type TcpProxy, tcpProxy } from '../../support/tcp-proxy.js'
@@ -113,7 +115,7 @@ test('a reader address that alternates between replicas keeps its connections, a
     pool: { max: 6, idleTimeoutMillis: BEYOND_PATIENCE_MS },
   }
   db = await tidemark({ ...options(), ...config, authority: undefined, primary: cluster.url('primary'), replicas })
-  const pool = db.partsForAdapter().core.nodes[1]!.pool
+  const pool = partsOf(db).core.nodes[1]!.pool
   let logins = 0
   pool.on('connect', () => logins++)
   const readOnce = () => db.session().query('SELECT * FROM notes')

@@ -2,6 +2,7 @@
  * The guarantee `latest`: a read sees every commit that was acknowledged before it began, whoever wrote it. The writes here
  * come from connections that Tidemark knows nothing of.
  */
+
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import pg from 'pg'
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
@@ -10,6 +11,7 @@ import type { Tidemark, TidemarkConfig } from '../../../src/engines/postgres/ind
 import { fencedCache, memoryCacheStore, type Outcome, primary, replica, sessionCache, wait } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { openDatabase, until, warm } from '../../support/database.js'
+import { inside } from '../../support/inside.js'
 
 const READ = 'SELECT n FROM counter'
 /** Waits for a replica however busy the machine is. */
@@ -119,7 +121,7 @@ describe('a read sees the commit of an outsider', () => {
     expect(await nOf(db.eventual.query(READ, [], { guarantee: 'latest' }))).toBe(n)
     expect(await nOf(session.transaction(tx => tx.query(READ), { readOnly: true, guarantee: 'latest' }))).toBe(n)
     expect(await nOf(session.query(READ))).toBeLessThan(n)
-    session.clientTokens.expectLateWrites(600_000)
+    inside(session).clientTokens.expectLateWrites(600_000)
     expect(await nOf(session.fork().query(READ))).toBe(n)
     expect(last()?.guarantee).toBe('latest')
   })

@@ -9,6 +9,7 @@ import { CREATE_REGION_TABLE, regionTable } from '../../../src/engines/postgres/
 import { type Regions, startRegions } from '../../../src/testing/index.js'
 import { withClient } from '../../pool/setup.js'
 import { SECRET } from '../../support/database.js'
+import { inside } from '../../support/inside.js'
 import { CollectedLog } from '../../support/statement-log.js'
 
 const SCHEMA = `CREATE TABLE photos (id text PRIMARY KEY, caption text);
@@ -93,7 +94,7 @@ test('a position of a history that the region has left needs no row', async () =
   const query = async (sql: string, values: readonly unknown[]) => {
     return { rows: await regions.cluster('eu').query<Record<string, unknown>>(primary, sql, values) }
   }
-  const rows = regionTable(query, () => databases.eu!.session())
+  const rows = regionTable(query, () => inside(databases.eu!).session())
   await rows.begin('left/2')
   // The server writes timeline 1. Otherwise the process would ask again and again.
   expect(await rows.mark('left/2', 1_000n)).toBe(1_000n)

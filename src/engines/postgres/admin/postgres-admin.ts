@@ -1,9 +1,9 @@
 /** PostgreSQL for `tidemark status`. The servers may belong to several regions. */
 import type { Admin, AdminConfig, ServerGroup } from '../../sql/admin/admin.js'
 import { authorityUrls } from '../connections/authority.js'
-import { tidemark } from '../database.js'
 import { loadDriver } from '../driver/driver.js'
 import { nodeSpecs } from '../node-specs.js'
+import { tidemark } from '../tidemark.js'
 import { groupByRegion } from './group-by-region.js'
 import { inspect } from './inspect.js'
 import { findLateRegions } from './late-regions.js'

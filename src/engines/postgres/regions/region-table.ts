@@ -4,7 +4,7 @@
  */
 import { arrivedOf, type RegionRows } from '../../../core/regions/region-rows.js'
 import { formatLsn, parseLsn } from '../server/lsn.js'
-import type { PostgresSession } from '../session.js'
+import type { PostgresSessionImpl } from '../session.js'
 import { monitorFirst } from '../tables/monitor-first.js'
 import type { PrimaryQuery } from '../tables/postgres-token-store.js'
 
@@ -54,7 +54,7 @@ const ARRIVED = `SELECT lineage, max(position)::text AS position FROM tidemark_r
  * Returns the functions that read and write the table `tidemark_regions`. `onPrimary` runs a statement on the primary.
  * `openSession` opens a session without a user.
  */
-export function regionTable(onPrimary: PrimaryQuery, openSession: () => PostgresSession): RegionRows {
+export function regionTable(onPrimary: PrimaryQuery, openSession: () => PostgresSessionImpl): RegionRows {
   const query = monitorFirst(onPrimary, { name: 'tidemark_regions', advice: 'Grant it SELECT, INSERT and DELETE on that table' })
   let marks = 0
   return {

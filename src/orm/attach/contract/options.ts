@@ -2,10 +2,9 @@
 import type { NodeStatus } from '../../../core/database/node-status.js'
 import type { TokenStore } from '../../../core/store/token-store.js'
 import type { AuthorityFunction, MonitorOptions, SqlConfig, SqlNodeOptions } from '../../../engines/sql/config.js'
-import type { SqlDatabase } from '../../../engines/sql/database.js'
-import type { DatabaseTypes } from '../../../engines/sql/dialect.js'
 import type { QueryOptions } from '../../../engines/sql/options/session-options.js'
-import type { SessionTypes, SqlSession } from '../../../engines/sql/session.js'
+import type { PublicTypes, SqlTidemark } from '../../../engines/sql/public-database.js'
+import type { SqlSession } from '../../../engines/sql/public-session.js'
 import type { CanarySession } from '../../../engines/sql/tables/canary.js'
 
 /** On PostgreSQL, a `pg.Pool` is an address too. */
@@ -62,8 +61,8 @@ export interface AttachOptions extends SqlConfig<Address> {
   readonly regions?: Readonly<Record<string, object>>
 }
 
-interface AnyEngine extends DatabaseTypes {
-  readonly session: SqlSession<SessionTypes> & CanarySession
+export interface AnyEngine extends PublicTypes {
+  readonly session: SqlSession<{ readonly pool: unknown; readonly transaction: unknown }> & CanarySession
   readonly address: Address
   readonly eventual: {
     readonly pool: unknown
@@ -74,6 +73,6 @@ interface AnyEngine extends DatabaseTypes {
 
 /**
  * The members that `Tidemark` has on both engines. For the driver's types, such as that of `db.pool`, call
- * `attach<Tidemark>()` with the class of `tidemark/postgres` or `tidemark/mysql`.
+ * `attach<Tidemark>()` with the type of `tidemark/postgres` or `tidemark/mysql`.
  */
-export type AttachedDatabase = SqlDatabase<AnyEngine>
+export type AttachedDatabase = SqlTidemark<AnyEngine>

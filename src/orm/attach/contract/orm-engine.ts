@@ -1,8 +1,11 @@
 /** The contract between the adapters, which know an ORM, and `postgres.ts` and `mysql.ts`, which know a driver. */
+
 import type { EngineNode, Lease } from '../../../core/execution/engine.js'
+import type { SqlDatabase } from '../../../engines/sql/database.js'
+import type { DatabaseTypes } from '../../../engines/sql/dialect.js'
 import type { Destination, SqlNodeSpec } from '../../../engines/sql/node-specs.js'
 import type { SharedNode } from '../../../engines/sql/two-pools.js'
-import type { AttachedDatabase, AttachOptions } from './options.js'
+import type { AnyEngine, AttachOptions } from './options.js'
 
 /** The options that an ORM gives its driver for one connection. */
 export type DriverOptions = Record<string | symbol, unknown>
@@ -81,9 +84,9 @@ export interface OrmEngine {
   /** The options of a driver's pool with the login and the limits of these settings' primary. */
   poolOptions(settings: OrmSettings, options: AttachOptions): DriverOptions
   /** Makes a database that has not started yet. Throws `ConfigurationError`. */
-  create(settings: OrmSettings, options: AttachOptions): AttachedDatabase
+  create(settings: OrmSettings, options: AttachOptions): AdapterDatabase
   /** Starts a database from `create` again. Throws `ConfigurationError`. */
-  reopen(db: AttachedDatabase, settings: OrmSettings, options: AttachOptions): void
+  reopen(db: AdapterDatabase, settings: OrmSettings, options: AttachOptions): void
   checkOut(pool: unknown): Promise<Connection>
   /** A cheaper stand-in for {@link checkOut}, if the ORM will send one read. `undefined`: there is none now. */
   defer?(pool: unknown): Connection | undefined
@@ -95,3 +98,6 @@ export interface OrmEngine {
   /** Whether the error of a failed connect means that the time was up. */
   isTimeout(error: Error): boolean
 }
+
+/** An attached database with its inside. The application gets it as `AttachedDatabase`. */
+export type AdapterDatabase = SqlDatabase<AnyEngine & DatabaseTypes>

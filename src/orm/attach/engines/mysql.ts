@@ -1,13 +1,13 @@
 import type { Connection, ConnectionConfig, Pool, PoolOptions } from 'mysql2'
 import type { TidemarkConfig } from '../../../engines/mysql/config.js'
 import { pendingSetups } from '../../../engines/mysql/connections/pending-setups.js'
-import { Tidemark } from '../../../engines/mysql/database.js'
+import { TidemarkImpl } from '../../../engines/mysql/database.js'
 import { checkedDriver, type Driver } from '../../../engines/mysql/driver/driver.js'
 import { PoolError } from '../../../engines/mysql/driver/driver-errors.js'
 import type { RoutedConnection } from '../../../engines/mysql/pool/routed-connection.js'
 import { IS_EMPTY } from '../../../engines/sql/connections/empty-set-up.js'
-import type { AttachedDatabase, AttachOptions } from '../contract/options.js'
-import type { DriverOptions, OrmEngine, OrmSettings, PoolLimits } from '../contract/orm-engine.js'
+import type { AttachOptions } from '../contract/options.js'
+import type { AdapterDatabase, DriverOptions, OrmEngine, OrmSettings, PoolLimits } from '../contract/orm-engine.js'
 import { cannotCarryOver } from '../contract/refusal.js'
 import { mergedConfig, ownPoolOptions } from '../settings/merged-config.js'
 import { settingsIn, settingsOn } from './mysql-settings.js'
@@ -16,7 +16,7 @@ export function ormEngine(driver: Driver): OrmEngine {
   checkedDriver(driver)
 
   let onConnection = (_connection: Connection) => {}
-  const setUpWith = (db: Tidemark, settings: OrmSettings) => {
+  const setUpWith = (db: TidemarkImpl, settings: OrmSettings) => {
     const { setUp } = settings
     db.pool.off('connection', onConnection)
     if (setUp === undefined) return
@@ -42,12 +42,12 @@ export function ormEngine(driver: Driver): OrmEngine {
     settingsIn,
     settingsOn,
     create(settings, options) {
-      const db = new Tidemark(configOf(settings, options), driver)
+      const db = new TidemarkImpl(configOf(settings, options), driver)
       setUpWith(db, settings)
-      return db as unknown as AttachedDatabase
+      return db as unknown as AdapterDatabase
     },
     reopen(attached, settings, options) {
-      const db = attached as unknown as Tidemark
+      const db = attached as unknown as TidemarkImpl
       db.reopen(configOf(settings, options), driver)
       setUpWith(db, settings)
     },
@@ -71,7 +71,7 @@ function limitsFor({ pool }: AttachOptions): (settings: OrmSettings) => DriverOp
 }
 
 function poolOptionsOf(limits: PoolLimits, given: { readonly connectionLimit?: number } | undefined): DriverOptions {
-  const advice = "Remove it: Tidemark's MySQL pool, like mysql2's, has no such limit."
+  const advice = "Remove it: TidemarkImpl's MySQL pool, like mysql2's, has no such limit."
   if (limits.maxUses !== undefined) throw cannotCarryOver('pool.maxUses', advice)
   if (limits.lifetimeMs !== undefined) throw cannotCarryOver('pool.maxConnectionLifetimeMillis', advice)
 

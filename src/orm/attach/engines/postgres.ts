@@ -1,6 +1,6 @@
 import type pg from 'pg'
 import type { TidemarkConfig } from '../../../engines/postgres/config.js'
-import { Tidemark } from '../../../engines/postgres/database.js'
+import { TidemarkImpl } from '../../../engines/postgres/database.js'
 import { checkDriver } from '../../../engines/postgres/driver/check-driver.js'
 import { copyOf, destinationOf, withUser } from '../../../engines/postgres/driver/client-config.js'
 import type { Driver } from '../../../engines/postgres/driver/driver.js'
@@ -9,8 +9,8 @@ import { checkoutOf } from '../../../engines/postgres/pool/client-checkouts.js'
 import { DEFER_CLIENT, DeferredClient, type DeferringPool } from '../../../engines/postgres/pool/deferred-client.js'
 import { IS_EMPTY } from '../../../engines/sql/connections/empty-set-up.js'
 import { awaitListeners } from '../../../engines/sql/connections/statement-watch.js'
-import type { AttachedDatabase, AttachOptions } from '../contract/options.js'
-import type { DriverOptions, OrmEngine, OrmSettings } from '../contract/orm-engine.js'
+import type { AttachOptions } from '../contract/options.js'
+import type { AdapterDatabase, DriverOptions, OrmEngine, OrmSettings } from '../contract/orm-engine.js'
 import { mergedConfig, ownPoolOptions } from '../settings/merged-config.js'
 import { withLoginProviders } from './postgres-logins.js'
 import { withPromotableReplicas } from './postgres-promotion.js'
@@ -34,8 +34,8 @@ export function ormEngine(driver: Driver): OrmEngine {
     poolOptions: (settings, options) => ownPoolOptions(settings, each => poolOptionsOf(each, options), options),
     settingsIn,
     settingsOn,
-    create: (settings, options) => new Tidemark(configOf(settings, options), withLogins) as unknown as AttachedDatabase,
-    reopen: (db, settings, options) => (db as unknown as Tidemark).reopen(configOf(settings, options), withLogins),
+    create: (settings, options) => new TidemarkImpl(configOf(settings, options), withLogins) as unknown as AdapterDatabase,
+    reopen: (db, settings, options) => (db as unknown as TidemarkImpl).reopen(configOf(settings, options), withLogins),
     checkOut: pool => (pool as pg.Pool).connect(),
     defer: pool => (pool as DeferringPool)[DEFER_CLIENT](),
     release: (client, discard) => (client as pg.PoolClient).release(discard),

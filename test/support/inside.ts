@@ -1,0 +1,18 @@
+/** Lets a test reach the members that the public interfaces leave out. */
+import type { Session as PublicSession } from '../../src/core/session/public-session.js'
+import type { Session } from '../../src/core/session/session.js'
+import type { TidemarkImpl } from '../../src/engines/postgres/database.js'
+import type { Tidemark } from '../../src/engines/postgres/index.js'
+import type { AdapterDatabase } from '../../src/orm/attach/contract/orm-engine.js'
+
+export function inside(db: Tidemark): TidemarkImpl
+export function inside<S extends PublicSession>(session: S): S & Session
+export function inside(value: object): object {
+  return value
+}
+
+export function partsOf(db: Tidemark): ReturnType<TidemarkImpl['partsForAdapter']>
+export function partsOf(db: AsyncDisposable): ReturnType<AdapterDatabase['partsForAdapter']>
+export function partsOf(db: object): object {
+  return (db as AdapterDatabase).partsForAdapter()
+}
