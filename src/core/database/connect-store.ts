@@ -1,0 +1,69 @@
+/** Connects a token store to a database: users' positions, shared writes, and the expiry of both. */
+
+import type { Cluster } from '../cluster/cluster.js'
+import type { PrimarySamples } from '../cluster/primary-samples.js'
+import type { OperatorLog } from '../events/operator-log.js'
+import type { EngineNode, Lease } from '../execution/engine.js'
+import { type CurrentWork, PendingShares } from '../execution/pending-shares.js'
+import { Position } from '../position/position.js'
+import { SharedWrites } from '../store/shared-writes.js'
+import type { MarkRow } from '../store/store-mark.js'
+import { StoredPositions } from '../store/stored-positions.js'
+import { needsMark, type TokenStore } from '../store/token-store.js'
+import type { Clock } from '../support/clock.js'
+import { EMPTY_HISTORY } from '../token/history.js'
+import { DATABASE_DEFAULTS, type DatabaseConfig } from './database-config.js'
+import type { Executor } from './executor.js'
+import { appliedByAll, Expiry } from './expiry.js'
+import { recurringWarnings } from './recurring-warnings.js'
+
+interface StoreParts<L extends Lease, N extends EngineNode<L>> {
+  readonly cluster: Cluster
+  readonly clock: Clock
+  readonly log: OperatorLog
+  readonly executor: Executor<L, N>
+  readonly samples: PrimarySamples
+  readonly isIdle: () => boolean
+  readonly row: MarkRow | undefined
+  readonly currentWork: CurrentWork
+}
+
+export interface ConnectedStore {
+  readonly stored: StoredPositions
+  /** `undefined` with commit wait, whose reads use no stored position. */
+  readonly sharedWrites: SharedWrites | undefined
+  readonly expiry: Expiry
+}
+
+export function connectStore<L extends Lease, N extends EngineNode<L>>(
+  store: TokenStore,
+  { guarantee, storeTimeoutMs = DATABASE_DEFAULTS.storeTimeoutMs }: DatabaseConfig,
+  parts: StoreParts<L, N>,
+): ConnectedStore {
+  const { cluster, clock, log, executor, samples, isIdle, row } = parts
+  const markLog = { warn: recurringWarnings(cluster.name, log, 'store-mark'), info: (message: string) => log.info(message) }
+  const latestPosition = () => executor.positions.latest()
+  const mark = row !== undefined && needsMark(store) ? { row, clock, cluster, log: markLog, latestPosition } : undefined
+
+  const positionAfter = (time: number) => samples.after(time)
+  const stored = new StoredPositions(store, clock, storeTimeoutMs, { db: cluster.name, log, mark, positionAfter })
+  const sharedWrites = guarantee === 'commit-wait' ? undefined : shareWritesIn(stored, parts)
+
+  // While a replica cannot be asked, no position is out of date. The store may still do its other work.
+  const applied = () => (isIdle() ? undefined : (appliedByAll(cluster) ?? Position.zero))
+  return { stored, sharedWrites, expiry: new Expiry(stored, applied, clock) }
+}
+
+function shareWritesIn<L extends Lease, N extends EngineNode<L>>(
+  stored: StoredPositions,
+  { cluster, executor, currentWork }: StoreParts<L, N>,
+): SharedWrites {
+  const sharedWrites = new SharedWrites({
+    stored,
+    cluster,
+    latestPosition: () => executor.positions.latest(),
+    findLaterPrimary: writes => executor.context.lostWriteDetector.findLaterPrimary({ history: { ...EMPTY_HISTORY, writes } }),
+  })
+  Object.assign(executor.context, { pendingShares: new PendingShares(sharedWrites, currentWork) })
+  return sharedWrites
+}

@@ -1,0 +1,100 @@
+/** Gives the executor its router, its limits and its ways to notify the operator. */
+
+import type { Cluster } from '../cluster/cluster.js'
+import type { Monitor } from '../cluster/monitor.js'
+import type { WaitingRoom } from '../cluster/waiting-room.js'
+import type { OperatorLog } from '../events/operator-log.js'
+import type { Engine, EngineNode, Lease, NodeSpec } from '../execution/engine.js'
+import { LostWriteDetector } from '../execution/lost-write-detector.js'
+import type { Node } from '../node/node.js'
+import type { Regions } from '../regions/regions.js'
+import type { Ladder } from '../routing/ladder.js'
+import { Router } from '../routing/router.js'
+import { SessionCaches } from '../routing/session-cache.js'
+import type { WritePolicy } from '../routing/write-policy.js'
+import type { Clock } from '../support/clock.js'
+import { commitWaitParts } from './commit-wait-parts.js'
+import { DATABASE_DEFAULTS, type DatabaseConfig } from './database-config.js'
+import { Executor } from './executor.js'
+import { describeLongWait, explainFullPool } from './full-pool.js'
+import type { Notices } from './notices.js'
+import type { OffloadReports } from './offload-reports.js'
+import { recurringWarnings } from './recurring-warnings.js'
+import type { Watch } from './watch.js'
+
+/**
+ * Reading a server's timeline history may take as long as a login, within these bounds. Then it counts as unknown. Reads wait
+ * for it, and the login's limit may be an ORM's acquire timeout of a minute.
+ */
+const HISTORY_TIMEOUT_MS = { min: 1_000, max: 5_000 }
+
+interface ExecutorParts<S extends NodeSpec, N extends EngineNode<Lease>> {
+  readonly engine: Engine<S, N>
+  readonly nodes: Map<Node, N>
+  readonly cluster: Cluster
+  readonly clock: Clock
+  readonly log: OperatorLog
+  readonly monitor: Monitor
+  readonly waitingRoom: WaitingRoom
+  readonly watch: Watch
+  readonly notices: Notices
+  readonly reports: OffloadReports
+  readonly isRemoteRegion: boolean
+  /** As configured, even while the replicas are off. */
+  readonly ladder: Ladder
+  readonly writePolicy: WritePolicy | undefined
+  /** The first values of the fields that the database changes later. */
+  readonly routing: { readonly ladder: Ladder; readonly useReplicas: boolean; readonly regions: Regions | undefined }
+  readonly writeQuorum: () => number
+}
+
+export function createExecutor<L extends Lease, S extends NodeSpec, N extends EngineNode<L>>(
+  config: DatabaseConfig,
+  parts: ExecutorParts<S, N>,
+): Executor<L, N> {
+  const { engine, nodes, cluster, clock, log, monitor, waitingRoom, watch, notices, reports, isRemoteRegion } = parts
+  const router = new Router(cluster, waitingRoom, clock)
+  const warnOfPool = recurringWarnings(cluster.name, log, 'full-pool')
+  router.writeQuorum = parts.writeQuorum
+  router.overload.warn = message => log.warn(message)
+  cluster.onLongWait = waitedMs => warnOfPool(describeLongWait(waitedMs, executor.commitWait))
+
+  const shared = { cluster, clock, ladder: () => executor.context.ladder, log, monitor, waitingRoom }
+  const executor: Executor<L, N> = new Executor({
+    engine,
+    cluster,
+    router,
+    monitor,
+    nodes,
+    lostWriteDetector: new LostWriteDetector(cluster, monitor, historyReader(engine, nodes), clock),
+    caches: new SessionCaches(config.sessionCache, clock),
+    configuredLadder: parts.ladder,
+    guarantee: config.guarantee,
+    ...parts.routing,
+    writePolicy: parts.writePolicy,
+    ...(!isRemoteRegion && commitWaitParts(config, engine.entries, nodes, shared)),
+    onFullPool: error => explainFullPool(error, executor.commitWait, warnOfPool),
+    sampledLag: () => reports.dryRun?.sampler,
+    lostWrites: config.lostWrites ?? 'reissue',
+    // A read in a remote region has the local one to fall back on.
+    failoverWaitMs: isRemoteRegion ? 0 : config.failoverWaitMs,
+    pollTimeoutMs: config.pollTimeoutMs ?? DATABASE_DEFAULTS.pollTimeoutMs,
+    latestByTable: config.latestByTable,
+    onLostWrite: (session, position) => notices.lostWrites.add(session, position),
+    floodPerSecond: config.floodPerSecond ?? DATABASE_DEFAULTS.floodPerSecond,
+    warn: message => log.warn(message),
+    log,
+    watched: () => watch.begin(),
+    clock,
+  })
+  return executor
+}
+
+function historyReader<S extends NodeSpec, N extends EngineNode<Lease>>(engine: Engine<S, N>, nodes: ReadonlyMap<Node, N>) {
+  return async (node: Node, timelineId: number) => {
+    // The node may have been removed while another one was asked.
+    const target = nodes.get(node)
+    const timeoutMs = Math.min(Math.max(target?.connectTimeoutMs ?? 0, HISTORY_TIMEOUT_MS.min), HISTORY_TIMEOUT_MS.max)
+    return target && engine.history?.(target, timelineId, timeoutMs)
+  }
+}

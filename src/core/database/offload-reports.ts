@@ -1,0 +1,63 @@
+/** Tells the operator what replicas could serve while they are off, and why they serve little with `latest`. */
+
+import type { Cluster } from '../cluster/cluster.js'
+import type { Monitor } from '../cluster/monitor.js'
+import { DryRun, type DryRunHost } from '../dry-run/dry-run.js'
+import type { OperatorLog } from '../events/operator-log.js'
+import type { Stats } from '../events/stats.js'
+import type { Clock } from '../support/clock.js'
+import type { DatabaseConfig } from './database-config.js'
+import { dryRunLogOf } from './dry-run-log.js'
+import { LatestNotices } from './latest-notices.js'
+import type { LowOffloadNotice } from './low-offload.js'
+
+interface Reported {
+  readonly cluster: Cluster
+  readonly clock: Clock
+  readonly log: OperatorLog
+  readonly dryRunHost: DryRunHost | undefined
+  stats(): Stats
+}
+
+export class OffloadReports {
+  /** Set while the replicas are off. Only this class assigns it. */
+  dryRun: DryRun | undefined
+  readonly #config: DatabaseConfig
+  #latestNotices: LatestNotices | undefined
+
+  constructor(config: DatabaseConfig) {
+    this.#config = config
+  }
+
+  get lowOffload(): LowOffloadNotice | undefined {
+    return this.#latestNotices?.lowOffload.notice
+  }
+
+  startLatestNotices(database: Reported, usesReplicas: () => boolean): void {
+    if (this.#config.guarantee !== 'latest') return
+    const { cluster, clock, log, dryRunHost: host } = database
+    this.#latestNotices ??= new LatestNotices({ cluster, clock, log, host, reads: () => database.stats().reads, usesReplicas })
+  }
+
+  closeLatestNotices(): void {
+    this.#latestNotices?.close()
+  }
+
+  beginDryRun(database: Reported, monitor: Monitor, commitWaitMs: number | undefined): void {
+    this.dryRun ??= new DryRun({
+      cluster: database.cluster,
+      clock: database.clock,
+      monitor,
+      commitWaitMs,
+      log: dryRunLogOf(this.#config),
+      guarantee: this.#config.guarantee,
+      host: database.dryRunHost,
+      reads: () => database.stats().reads,
+    })
+  }
+
+  endDryRun(): void {
+    this.dryRun?.end()
+    this.dryRun = undefined
+  }
+}
