@@ -3,8 +3,7 @@
  *
  * Each rung looks at the read and at the cluster (its `Situation`), and returns a step. It can name a node to serve
  * the read, wait, end the read with an error, or pass the read to the next rung. Rungs do not know each other, so
- * they work in any order, and applications can write their own. A rung only decides, as a pure function. The router
- * carries the decision out.
+ * they work in any order. A rung only decides, as a pure function. The router carries the decision out.
  *
  * **Example.** With `[replica(), wait(), primary()]`, no replica has Ann's write yet. So `replica()` passes, `wait()` waits
  * 50 ms in vain, and `primary()` serves.
@@ -157,22 +156,22 @@ export interface Refusal {
 /** A rung's decision. A `Node` serves the read, and `undefined` passes it to the next rung. */
 export type Step = Node | Wait | Turn | Vain | Gather | Cached | Refusal | undefined
 
-/** One step of a routing strategy. */
+/** One step of a routing strategy. Only Tidemark's functions make one, such as `replica()`, `wait()` and `primary()`. */
 export interface Rung {
   /** The name in outcomes and metrics. */
   readonly name: string
   /** Whether each server that this rung chooses satisfies the fence. If not, the outcome's guarantee is `eventual`. */
   readonly fenced: boolean
-  /** The rung serves only from the primary. */
+  /** @internal The rung serves only from the primary. */
   readonly fallback?: boolean
-  /** The reads that this rung sends to the primary count towards the limit `maxShare` of `sticky()`. */
+  /** @internal The reads that this rung sends to the primary count towards the limit `maxShare` of `sticky()`. */
   readonly pins?: boolean
   /**
-   * The rung combines several strategies, like `fastest`. Outcomes name the one that served the read: `replica`, `wait` or
+   * @internal The rung combines several strategies, like `fastest`. Outcomes name the one that served the read: `replica`, `wait` or
    * `primary`.
    */
   readonly isAnyWay?: boolean
-  /** A replica that is further behind than this serves only when all other replicas are, too. Milliseconds. */
+  /** @internal A replica that is further behind than this serves only when all other replicas are, too. Milliseconds. */
   readonly maxLagMs?: number
   /** @internal If the rung chooses a replica that is further behind than this, the primary serves as far as it has room. */
   readonly stuckMs?: number
@@ -180,7 +179,7 @@ export interface Rung {
   readonly hasDefaultLimits?: boolean
   /** @internal The user has limited how long a read waits for a slot. */
   readonly hasOwnTurnMs?: boolean
-  /** Decides how to route one read. It must be fast and have no side effects. */
+  /** @internal Decides how to route one read. It must be fast and have no side effects. */
   step(situation: Situation): Step
 }
 

@@ -13,21 +13,21 @@ import { ConfigurationError, TidemarkError } from '../support/errors.js'
 import { MAX_TIMER_MS, number, oneOf } from '../support/kinds.js'
 import { checkOptions, type Kinds, withDefaults } from '../support/options.js'
 
-/** When to acknowledge a write. */
+/** When to acknowledge a write: `COMMITTED`, or the result of `appliedOn()` or `quorum()`. */
 export interface WritePolicy {
   /** The name in events and errors. */
   readonly name: string
-  /** Which servers must have applied the write. */
+  /** @internal Which servers must have applied the write. */
   readonly target: Target
   /** The longest that the acknowledgement is delayed, in milliseconds. */
   readonly timeoutMs: number
   /** What happens on timeout: see {@link AcknowledgeOptions}. */
   readonly onTimeout: 'error' | 'return'
-  /** The minimum number of servers, including the primary, that have applied a write when this policy acknowledges it. */
+  /** @internal The minimum number of servers, including the primary, that have applied a write when this policy acknowledges it. */
   acknowledgedBy(nodeCount: number): number
-  /** Whether the server itself responds to COMMIT only when standbys have applied it (`synchronous_commit = remote_apply`). */
+  /** @internal Whether the server itself responds to COMMIT only when standbys have applied it (`synchronous_commit = remote_apply`). */
   readonly remoteApply?: boolean
-  /** Throws {@link ConfigurationError} when the policy cannot work on this cluster. */
+  /** @internal Throws {@link ConfigurationError} when the policy cannot work on this cluster. */
   check?(cluster: Pick<Cluster, 'nodes'>): void
 }
 
