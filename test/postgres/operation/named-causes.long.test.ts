@@ -8,15 +8,16 @@ import { promisify } from 'node:util'
 import express from 'express'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { isBalancingPgpool } from '../../../src/engines/postgres/connections/identify/pgpool.js'
-import { tidemark } from '../../../src/engines/postgres/index.js'
+import { Tidemark, tidemark } from '../../../src/engines/postgres/index.js'
 import { grantsFor } from '../../../src/engines/postgres/server/grants.js'
 import { readYourWrites } from '../../../src/http/express.js'
 import { startProxy } from '../../../src/proxy/in-process.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
+import { freePort } from '../../../src/testing/network/free-port.js'
 import { compiledTree } from '../../support/compiled-tree.js'
-import { warm } from '../../support/database.js'
+import { warm, withPort } from '../../support/database.js'
 import { CREATE_APP, onClient, PATIENT } from '../../support/objects-page.js'
-import { PATIENCE_MS } from '../../support/patience.js'
+import { BEYOND_PATIENCE_MS, PATIENCE_MS } from '../../support/patience.js'
 import { pgBouncerMissing, startPgBouncer } from '../../support/pgbouncer.js'
 import { pgpoolMissing, startPgpool } from '../../support/pgpool.js'
 import { statusFindings } from '../../support/status-findings.js'
@@ -114,6 +115,23 @@ describe.skipIf(pgpoolMissing)('pgpool-II as the primary', () => {
 
     expect(db.status()[1]).toMatchObject({ usable: false, problem: expect.stringMatching(WARNING) })
     await expect(db.session().query("INSERT INTO photos VALUES ('pgpool')")).rejects.toThrow(/pgpool/)
+  })
+
+  test('takes no statement if it was down at the start, and a statement reaches it before a poll does', async () => {
+    const port = await freePort()
+    const primary = withPort(cluster.url('primary'), port)
+    await using db = Tidemark.open({
+      ...PATIENT,
+      primary,
+      replicas: cluster.url('replica-1'),
+      pollIntervalMs: BEYOND_PATIENCE_MS,
+      logger: { warn() {} },
+    })
+    await db.eventual.query('SELECT 1')
+    await using _pgpool = await startPgpool(cluster.urls, { port, backend_weight0: 0 })
+
+    await expect(db.session().query("INSERT INTO photos VALUES ('early')")).rejects.toThrow(/pgpool/)
+    expect(await cluster.query('primary', "SELECT FROM photos WHERE author = 'early'")).toEqual([])
   })
 
   test.for([

@@ -67,7 +67,8 @@ export class ConnectionCheck {
     }
 
     try {
-      const { row, internalQueries, isPooled } = await this.#identify(processIdOf(connection), query, !this.#tags.has(connection))
+      const isNew = !this.#tags.has(connection)
+      const { row, internalQueries, isPooled } = await this.#identify(processIdOf(connection), query, isNew, connection)
       const identity = { ...identityOf(row), connectedAt: this.tagOf(connection)?.openedAt ?? sentAt }
       const seen = observationOf(row, identity, sentAt, held?.row === row ? held.at : this.#clock.now())
       const writes = seen.role === 'primary' && seen.epoch !== undefined ? lineageOf(seen.system, seen.epoch) : undefined

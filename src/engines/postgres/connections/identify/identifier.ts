@@ -29,7 +29,12 @@ import type { ServerChecks } from './server-checks.js'
 import type { SettingsWatch } from './settings-watch.js'
 
 /** Identifies the server behind a pool's connection. `isNew`: nobody has used the connection yet. */
-export type Identify = (processID: number | undefined, runQuery: RunQuery, isNew: boolean) => Promise<IdentifiedServer>
+export type Identify = (
+  processID: number | undefined,
+  runQuery: RunQuery,
+  isNew: boolean,
+  client: pg.ClientBase,
+) => Promise<IdentifiedServer>
 
 /** Runs `work` on a new connection, as the user of the option `monitor`. */
 export type AsMonitor = <T>(work: (client: pg.Client) => Promise<T>) => Promise<T>
@@ -98,14 +103,14 @@ export class Identifier {
   }
 
   /** For the application's connections. A used connection may have its user's search path, which says nothing of the node. */
-  readonly ofApplication: Identify = async (processID, runQuery, isNew) => {
+  readonly ofApplication: Identify = async (processID, runQuery, isNew, client) => {
     const server = await this.#identify(processID, runQuery, this.#checks.application)
     if (isNew) {
       await this.#querySettings('application', runQuery)
       this.noteView('application', server.row)
       this.applicationPath = server.row.search_path
     }
-    return this.#checked(await this.#completed(await asLoginRole(server, processID, runQuery)), runQuery)
+    return this.#checked(await this.#completed(await asLoginRole(server, processID, runQuery)), runQuery, client)
   }
 
   /** For a pool's own connections to the primary. Their user may lack all of Tidemark's privileges. */
@@ -113,14 +118,14 @@ export class Identifier {
     const check = new RememberedCheck()
     const asMonitor = sharesUser ? this.#asMonitor : this.#context.asMonitor
 
-    return async (processID, runQuery, isNew) => {
+    return async (processID, runQuery, isNew, client) => {
       const server = await this.#identify(processID, runQuery, check)
       if (server.row.recovering && !sharesUser && this.#node.role === 'primary') throw new ConfigurationError(REACHES_REPLICA)
       if (isNew && showsReader()) {
         await this.#querySettings('reader', runQuery)
         this.noteView('reader', server.row)
       }
-      return this.#checked(await this.#completed(await asLoginRole(server, processID, runQuery), asMonitor), runQuery)
+      return this.#checked(await this.#completed(await asLoginRole(server, processID, runQuery), asMonitor), runQuery, client)
     }
   }
 
@@ -144,8 +149,9 @@ export class Identifier {
     await this.#settings.connected(kind, forRows(runQuery))
   }
 
-  async #checked(server: IdentifiedServer, runQuery: RunQuery): Promise<IdentifiedServer> {
+  async #checked(server: IdentifiedServer, runQuery: RunQuery, client: pg.ClientBase): Promise<IdentifiedServer> {
     const { incarnation, version } = identityOf(server.row)
+    if (!server.row.recovering) await this.#context.checks.reachedPrimary(client)
     await this.#context.checks.connected(incarnation, version, forRows(runQuery))
     return server
   }

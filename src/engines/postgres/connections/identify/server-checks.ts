@@ -39,6 +39,8 @@ export class ServerChecks {
   /** A server loads its libraries when it starts, so each incarnation is asked once. */
   readonly #collations = new RecentMap<string, CollationView>(MAX_INCARNATIONS)
   #pgpoolAttemptsLeft = MAX_PGPOOL_ATTEMPTS
+  /** Whether a check for pgpool-II has ended, on any connection. */
+  #wasAskedForPgpool = false
 
   constructor(context: ServerChecksContext) {
     this.#context = context
@@ -62,6 +64,18 @@ export class ServerChecks {
     return byDeadline(checks, deadline, clock)
       .catch(() => lacksCollations && this.#note(this.#collations.peek(incarnation) ?? CollationView.UNKNOWN))
       .then(() => this.refusal && Promise.reject(this.refusal))
+  }
+
+  /**
+   * Call it before {@link connected}, if the server takes writes. If it was down at the start, a connection of the application
+   * may reach it before the monitor does. Each such connection asks until one check has ended, so none is used unchecked.
+   * The monitor still asks too, because its user may see more.
+   */
+  async reachedPrimary(client: pg.ClientBase): Promise<void> {
+    if (this.#wasAskedForPgpool || this.#context.node.balanced) return
+
+    if (await isBalancingPgpool(client).catch(() => false)) this.#refusePgpool()
+    this.#wasAskedForPgpool = true
   }
 
   /** Call it for each new connection of the application, which may be the first to reach a restarted server. */
@@ -100,19 +114,25 @@ export class ServerChecks {
 
   /** A pgpool-II that balances is asked again at each poll, so that the refusal ends with its cause. */
   async #checkForPgpool(): Promise<void> {
-    const { node, onMonitor, replaceConnections } = this.#context
     const attemptsLeft = this.#pgpoolAttemptsLeft
     this.#pgpoolAttemptsLeft = 0
 
     try {
-      const isBalancing = await onMonitor(isBalancingPgpool)
-      const { found, why, advice } = BALANCING_PGPOOL
-      this.refusal = isBalancing ? new ConfigurationError(`${node.id} ${found}: ${why}. To fix this, ${advice}`) : undefined
-      if (isBalancing) replaceConnections()
+      if (await this.#context.onMonitor(isBalancingPgpool)) this.#refusePgpool()
+      else this.refusal = undefined
+      this.#wasAskedForPgpool = true
     } catch (error) {
       if (!isServerError(error)) this.#pgpoolAttemptsLeft = attemptsLeft - 1
     }
     if (this.refusal !== undefined) this.#pgpoolAttemptsLeft = MAX_PGPOOL_ATTEMPTS
+  }
+
+  #refusePgpool(): void {
+    const { node, replaceConnections } = this.#context
+    const { found, why, advice } = BALANCING_PGPOOL
+    this.refusal = new ConfigurationError(`${node.id} ${found}: ${why}. To fix this, ${advice}`)
+    this.#pgpoolAttemptsLeft = MAX_PGPOOL_ATTEMPTS
+    replaceConnections()
   }
 }
 

@@ -189,7 +189,7 @@ export class DirectConnection {
     const client = connection.client as unknown as Connection
     const runQuery = async (query: InternalQuery) => [await sendAndWait(client, query)].flat().at(-1)?.rows[0]
     try {
-      const server = await connection.run(() => identify(processIdOf(client), runQuery, true), connectTimeoutMs)
+      const server = await connection.run(() => identify(processIdOf(client), runQuery, true, client), connectTimeoutMs)
       this.#dropIfOutdated()
       if (connection !== this.#connection) return
 
