@@ -1,4 +1,7 @@
 /** The read pool's own connections to the primary, and replicas that differ from one pool's. The replica is paused. */
+import { once } from 'node:events'
+import { type AddressInfo, connect, createServer } from 'node:net'
+import { pipeline } from 'node:stream'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { tidemark as onMysql } from '../../src/engines/mysql/index.js'
 import { tidemark as onPostgres, type Tidemark } from '../../src/engines/postgres/index.js'
@@ -6,6 +9,7 @@ import { grantsFor } from '../../src/engines/postgres/server/grants.js'
 import { type Connection, ORMS } from '../orm/readers/instances.js'
 import { describeEachEngine, inSession, newId, REPLICA, WHERE } from '../orm/servers.js'
 import { DRIVERS } from '../rules/table/drivers.js'
+import { portOf, withPort } from '../support/database.js'
 import { pgBouncerMissing, startPgBouncer } from '../support/pgbouncer.js'
 
 const READ_ONLY = /read.only/i
@@ -32,6 +36,20 @@ const SCHEMA = {
 
 const insert = () => `INSERT INTO notes VALUES (${newId()})`
 const sending = (sql: string) => (connection: Connection) => new Promise<void>(done => connection.query(sql, () => done()))
+
+/** Chooses the server by the user in the startup message, as some providers' gateways do. */
+async function startGateway(ports: { primary: number; reader: number }): Promise<AsyncDisposable & { port: number }> {
+  const gateway = createServer(client => {
+    client.on('error', () => {})
+    client.once('data', startup => {
+      const server = connect(startup.includes('user\0reader\0') ? ports.reader : ports.primary, '127.0.0.1')
+      server.write(startup)
+      pipeline(client, server, client, () => {})
+    })
+  })
+  await once(gateway.listen(0, '127.0.0.1'), 'listening')
+  return { port: (gateway.address() as AddressInfo).port, [Symbol.asyncDispose]: async () => void gateway.close() }
+}
 
 describeEachEngine(
   "the read pool's connections",
@@ -187,6 +205,73 @@ describeEachEngine(
           }
         },
       )
+
+      describe.skipIf(pgBouncerMissing)('behind a pooler', () => {
+        const WHO = 'SELECT current_user::text AS who'
+
+        async function openPooled(hook: string): Promise<Tidemark> {
+          const pooler = await startPgBouncer(servers.cluster.url('primary'))
+          onTestFinished(() => pooler.close())
+          const { db } = await open({ primary: pooler.url, replicas: undefined })
+          setUp(db.replica.pool, hook)
+          return db
+        }
+
+        /** Resolves to the result of the last text. */
+        async function inTurn(db: Tidemark, ...texts: string[]): Promise<unknown> {
+          const client = await db.replica.pool.connect()
+          try {
+            for (const text of texts.slice(0, -1)) await client.query(text)
+            return await client.query(texts.at(-1)!)
+          } finally {
+            await client.query('ROLLBACK').finally(() => client.release())
+          }
+        }
+
+        test('a text that leaves a transaction open has the role and read-only mode from its first statement', async () => {
+          const db = await openPooled('SET ROLE visitor')
+          const asVisitor = { rows: [{ who: 'visitor' }] }
+
+          expect(await inTurn(db, `BEGIN ISOLATION LEVEL REPEATABLE READ; ${WHO}`)).toMatchObject([
+            { command: 'BEGIN' },
+            asVisitor,
+          ])
+          expect(await inTurn(db, `${WHO}; BEGIN`)).toMatchObject([asVisitor, { command: 'BEGIN' }])
+          expect(await inTurn(db, 'BEGIN; SELECT 1', WHO)).toMatchObject(asVisitor)
+          expect(await inTurn(db, 'BEGIN; SET LOCAL ROLE reader', WHO)).toMatchObject({ rows: [{ who: 'reader' }] })
+          await expect(inTurn(db, 'BEGIN; SELECT purge_notes()')).rejects.toThrow(READ_ONLY)
+          await expect(inTurn(db, 'BEGIN; SELECT missing')).rejects.toMatchObject({ position: '15' })
+        })
+
+        test('a chained transaction keeps the role, and a text that goes on after its COMMIT is refused', async () => {
+          const db = await openPooled('SET ROLE visitor')
+          const purge = 'COMMIT; SELECT purge_notes()'
+          await driver.query(db.primary.pool, insert())
+
+          expect(await inTurn(db, 'BEGIN', 'COMMIT AND CHAIN', WHO)).toMatchObject({ rows: [{ who: 'visitor' }] })
+          await expect(inTurn(db, 'BEGIN', purge)).rejects.toThrow('as a query of its own')
+          await expect(read(db, `BEGIN; ${purge}`)).rejects.toThrow('as a query of its own')
+          expect(await driver.query(db.primary.pool, 'SELECT id FROM notes')).not.toEqual([])
+        })
+
+        test('a hook is refused if it may end a transaction in a text that cannot be parsed', async () => {
+          const tooDeep = `SELECT ${'1 + '.repeat(3_000)}1`
+          const db = await openPooled(`SET ROLE visitor; COMMIT; ${tooDeep}`)
+
+          await expect(read(db, WHO)).rejects.toThrow('Give the reader a database user of its own')
+          expect(await driver.query(db.primary.pool, WHO)).toEqual([{ who: servers.login().user }])
+        })
+      })
+
+      test("a login that leads to a replica at the primary's address is refused", async () => {
+        const { cluster } = servers
+        const ports = { primary: portOf(cluster.url('primary')), reader: portOf(cluster.url(REPLICA)) }
+        await using gateway = await startGateway(ports)
+        const { db, lines } = await open({ primary: withPort(cluster.url('primary'), gateway.port), replicas: asReader() })
+
+        await expect(asAuthor(db, () => read(db, WHERE))).rejects.toThrow("leads to a replica even at the primary's address")
+        expect(lines.join()).toContain('Choose the server by the address')
+      })
     }
 
     // This ends the cluster's primary, so it comes last.

@@ -65,8 +65,8 @@ describeRule('a read-only reader with replication', { schema: engine => [PURGE[e
       return runner.query(sql).finally(() => runner.release())
     }
 
-    // As on the reader's own pool, the hook's setting would stay in the sessions that the pooler shares.
-    const leaksItself = kind === 'PgBouncer'
+    // TypeORM connects before attach(), so its own pool would leave the hook's setting in the pooler's sessions.
+    const leaksItself = name === 'TypeORM' && kind === 'PgBouncer'
 
     test.each(leaksItself ? [] : ways)('with %s, its writes fail, while its reads and the writer work', async (_, config) => {
       const { db, writer, reader } = await attached(config, { failoverWaitMs: PATIENCE_MS })
@@ -129,6 +129,58 @@ describeRule('a read-only reader with replication', { schema: engine => [PURGE[e
       async (connection: Connection) => {
         for (const text of texts) await sending(text)(connection)
       }
+    const failInTransaction = {
+      'ignores an error': inTurn('SELECT 1 / 0', 'SELECT 1'),
+      'turns read-only mode off, and ignores an error': inTurn('SET default_transaction_read_only TO off', 'SELECT 1 / 0'),
+      // DISCARD ALL would undo Sequelize's time zone.
+      ...(name === 'TypeORM' && { 'sends DISCARD ALL': (connection: Connection) => connection.query('DISCARD ALL') }),
+    }
+
+    test.each(engine === 'postgres' ? Object.entries(failInTransaction) : [])(
+      'it writes and vacuums if its hook %s',
+      async (_, onConnection) => {
+        const { db, reader } = await attached({ onConnection })
+
+        const id = newId()
+        expect(await inSession(db, () => reader.save(id).then(() => reader.has(id)))).toBe(true)
+        await inSession(db, () => reader.query('VACUUM notes'))
+      },
+    )
+
+    const makeReadOnly = [
+      ['SELECT 1 / 0', SET_READ_ONLY.postgres],
+      ['BEGIN', SET_READ_ONLY.postgres, 'COMMIT'],
+      ['BEGIN', '/* done */ END', SET_READ_ONLY.postgres],
+      [`BEGIN; ${SET_READ_ONLY.postgres}; COMMIT`],
+      ['BEGIN; SET SESSION CHARACTERISTICS AS TRANSACTION READ ONLY; COMMIT; BEGIN', 'COMMIT'],
+    ]
+
+    test.each(engine === 'postgres' && !leaksItself ? makeReadOnly.map(texts => ({ texts })) : [])(
+      'a hook with $texts makes the reader read-only, but not the writer',
+      async ({ texts }) => {
+        const { db, writer, reader } = await attached({ onConnection: inTurn(...texts) })
+        await expect(inSession(db, () => reader.query('DELETE FROM notes'))).rejects.toThrow(READ_ONLY)
+
+        // A pooler hands out its sessions in turn.
+        for (let i = 0; i < 10; i++) await inSession(db, () => writer.save(newId()))
+      },
+    )
+
+    test.each(engine === 'postgres' && !leaksItself ? ['pg_monitor'] : [])(
+      "a hook's tenant and its role %s apply to the reader's writes, but not to the writer's",
+      async role => {
+        await servers.cluster.query('primary', `GRANT ALL ON notes TO ${role}`)
+        const { db, writer, reader } = await attached({ onConnection: inTurn(`SET ROLE ${role}`, "SET app.tenant = 'a'") })
+        const state = "current_user::text AS who, coalesce(current_setting('app.tenant', true), '') AS tenant"
+        const stateOf = (instance: Instance) =>
+          inSession(db, () => instance.query(`WITH n AS (INSERT INTO notes VALUES (${newId()})) SELECT ${state}`))
+
+        expect((await stateOf(reader)).flat()).toContainEqual({ who: role, tenant: 'a' })
+        for (let i = 0; i < 10; i++)
+          expect((await stateOf(writer)).flat()).toContainEqual({ who: loginAt('primary').user, tenant: '' })
+      },
+    )
+
     test.each(engine === 'postgres' ? ['SELECT pg_is_in_recovery()'] : [])(
       'it writes if a transaction of its hook sets read-only mode only where %s',
       async condition => {

@@ -8,18 +8,17 @@
  * So Tidemark asks in a transaction of its own and leaves that open, which makes the pooler keep the session. The text then
  * goes with a COMMIT in front. The session is never idle in between.
  */
-import type pg from 'pg'
 import type { Lease } from '../connections/application/lease.js'
 import type { PooledRow } from '../connections/identify/pooler.js'
-import { hasAllAnswers, type QueryInput, statementText } from '../driver/driver.js'
+import { hasAllAnswers } from '../driver/driver.js'
 import { type Given, sendPlan } from '../driver/send-plan.js'
 import type { Plan, Reply } from '../driver/steps.js'
 import { whenSettled } from '../driver/submittable.js'
-import { withSettings } from '../driver/with-settings.js'
 import { ServerReplacedError } from '../server/answerer.js'
 import { sendAndIdentify } from './short-answer.js'
+import { hidePrefix, withPrefix } from './text-prefix.js'
 
-const PREFIX = 'COMMIT; '
+const PREFIX = ['COMMIT']
 
 /** Sends `check`, and then `plan` if the expected server has answered. Calls back once, when the transaction's state is known. */
 export function sendCheckedBegin(lease: Lease, check: Plan, plan: Plan, given: Given, done: (reply: Reply) => void): void {
@@ -34,25 +33,10 @@ export function sendCheckedBegin(lease: Lease, check: Plan, plan: Plan, given: G
     if (!isExpected) checked.error ??= checked.positionError ?? new ServerReplacedError()
     if (checked.error !== undefined) return end(checked)
 
-    sendPlan(connection, plan, { ...given, input: withPrefix(given.input) }, reply => {
+    sendPlan(connection, plan, { ...given, input: withPrefix(given.input, PREFIX) }, reply => {
       reply.position = checked.position
-      hidePrefix(reply)
+      hidePrefix(reply, PREFIX)
       end(reply)
     })
   })
-}
-
-/** Only a simple query may hold several statements, so the options that ask for the extended protocol are removed. */
-function withPrefix(input: QueryInput): QueryInput {
-  return withSettings(input, { text: PREFIX + statementText(input), name: undefined, rows: undefined, queryMode: undefined })
-}
-
-function hidePrefix(reply: Reply): void {
-  if (Array.isArray(reply.result)) {
-    const results = reply.result.slice(1)
-    reply.result = results.length === 1 ? results[0] : results
-  }
-
-  const error = reply.error as pg.DatabaseError | undefined
-  if (error?.position !== undefined) error.position = String(Number(error.position) - PREFIX.length)
 }

@@ -3,8 +3,9 @@
 import type pg from 'pg'
 import { Position } from '../../../core/position/position.js'
 import type { Observation } from '../../../core/position/timeline.js'
+import { nextTick } from '../../../core/support/timers.js'
 import type { Lease } from '../connections/application/lease.js'
-import { settingsToApply } from '../connections/application/transaction-settings.js'
+import { refusalOfText, settingsToApply } from '../connections/application/transaction-settings.js'
 import type { PooledRow } from '../connections/identify/pooler.js'
 import { hasAllAnswers, type QueryCallback, send } from '../driver/driver.js'
 import { breaksConnection } from '../driver/driver-errors.js'
@@ -21,6 +22,7 @@ import { boundIn } from '../server/read-bound.js'
 import type { Statement } from '../statement/index.js'
 import { sendCheckedBegin } from './checked-begin.js'
 import { sendAndIdentify, shortQueriesOf } from './short-answer.js'
+import { hidePrefix, withPrefix } from './text-prefix.js'
 
 export interface Sendable extends Given, Pick<Facts, 'fetches'>, Partial<Pick<Facts, 'isGuarded' | 'needs' | 'settings'>> {
   readonly statement: Statement
@@ -31,8 +33,29 @@ export interface Sendable extends Given, Pick<Facts, 'fetches'>, Partial<Pick<Fa
 type Done = (reply: Reply) => void
 
 /** Calls back once. If the statement goes alone, that is directly in the driver's callback. */
-export function sendStatement(lease: Lease, given: Sendable, done: Done): void {
-  const sendable = withConnectionSettings(lease, given)
+export function sendStatement(lease: Lease, sendable: Sendable, done: Done): void {
+  const { statement } = sendable
+  const refusal = refusalOfText(lease.connection, statement)
+  if (refusal !== undefined) {
+    nextTick(() => done(Object.assign(new Reply(), { error: refusal })))
+    return
+  }
+
+  const own = settingsToApply(lease.connection, statement)
+  if (own === undefined) sendByPlan(lease, sendable, done)
+  else if (statement.isMulti && statement.transactionAfter === 'open') sendBehindSettings(lease, sendable, own, done)
+  else sendByPlan(lease, withConnectionSettings(sendable, own), done)
+}
+
+/** The statements of one text share a transaction, and a BEGIN among them takes it over, with the settings made so far. */
+function sendBehindSettings(lease: Lease, sendable: Sendable, own: readonly string[], done: Done): void {
+  sendByPlan(lease, { ...sendable, input: withPrefix(sendable.input, own) }, reply => {
+    hidePrefix(reply, own)
+    done(reply)
+  })
+}
+
+function sendByPlan(lease: Lease, sendable: Sendable, done: Done): void {
   if (needsNoPlan(sendable)) {
     sendAlone(lease, sendable, done)
     return
@@ -56,13 +79,11 @@ export function sendStatement(lease: Lease, given: Sendable, done: Done): void {
 }
 
 /** Adds the settings that the connection cannot keep. A client's own come later, and so override them. */
-function withConnectionSettings({ connection }: Lease, sendable: Sendable): Sendable {
+function withConnectionSettings(sendable: Sendable, own: readonly string[]): Sendable {
   const { statement, settings = [] } = sendable
-  const own = settingsToApply(connection, statement)
-  if (own === undefined) return sendable
 
-  // The plan would put the settings behind a text that begins with BEGIN, or commit a transaction that another text opens.
-  const kind = statement.transactionAfter === 'open' ? 'begin' : statement.kind === 'begin' ? 'unknown' : statement.kind
+  // The plan puts the settings behind a statement of the kind `begin`, which COMMIT AND CHAIN needs too.
+  const kind = statement.transactionAfter === 'open' ? 'begin' : statement.kind
   return { ...sendable, statement: { ...statement, kind }, settings: [...own, ...settings] }
 }
 

@@ -10,11 +10,13 @@ import { markAsOf } from '../../../sql/connections/separate-pools.js'
 import type { PostgresNodeSpec } from '../../config.js'
 import type { Connection, Driver } from '../../driver/driver.js'
 import { connectTimedOut } from '../../driver/driver-errors.js'
+import { onOwnConnection } from '../../driver/own-connection.js'
 import type { Identifier } from '../identify/identifier.js'
+import { probePoolMode } from '../identify/pool-mode.js'
 import { Connections } from './connections.js'
 import type { Lease } from './lease.js'
-import { ReadOnlySetUp } from './read-only-set-up.js'
 import { separateConfig } from './separate-config.js'
+import { SeparateSetUp } from './separate-set-up.js'
 import { FINISH_SET_UP, FIRST_SET_UP_ONLY } from './set-up.js'
 
 export interface SeparateContext {
@@ -34,19 +36,22 @@ export class SeparateConnections {
   constructor(pool: SeparatePool, options: pg.PoolConfig, context: SeparateContext) {
     const { spec, node, cluster, driver, clock, limit, identifier } = context
     const { config, sharesUser } = separateConfig(spec.clientConfig, options, driver)
-    const readOnly = pool.isReadOnly ? new ReadOnlySetUp(sharesUser) : undefined
+    const { isReadOnly } = pool
+    const probeMode = (first: Connection) =>
+      onOwnConnection(driver, config, limit.timeoutMs, clock, second => probePoolMode(first, second, clock))
+    const setUp = new SeparateSetUp({ isReadOnly, sharesUser, probeMode })
 
     const clientConfig = {
       ...config,
       async onConnect(client: pg.ClientBase): Promise<void> {
         markAsOf(pool, client)
-        await (readOnly ? readOnly.onConnect(client as Connection, config.onConnect) : config.onConnect?.(client))
+        await setUp.onConnect(client as Connection, config.onConnect)
       },
-      [FINISH_SET_UP]: (connection: Connection) => readOnly?.finish(connection),
-      [FIRST_SET_UP_ONLY]: () => readOnly?.isContained === true,
+      [FINISH_SET_UP]: (connection: Connection) => setUp.finish(connection),
+      [FIRST_SET_UP_ONLY]: () => setUp.isContained,
     }
     // A connection whose settings apply only within its transactions cannot show them to the check.
-    const identify = identifier.forSeparatePool({ sharesUser, showsReader: () => readOnly?.isContained === false })
+    const identify = identifier.forSeparatePool({ sharesUser, showsReader: () => isReadOnly && !setUp.isContained })
     const connections = new Connections({ ...spec, pool: undefined, clientConfig }, node, cluster, driver, clock, limit, identify)
 
     const timeoutMs = config.connectionTimeoutMillis || limit.timeoutMs

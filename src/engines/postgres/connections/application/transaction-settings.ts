@@ -1,4 +1,5 @@
-/** The settings of a connection that cannot keep any, because a pooler shares its sessions: see `read-only-set-up.ts`. */
+/** The settings of a connection that cannot keep any, because a pooler shares its sessions: see `separate-set-up.ts`. */
+import { ConfigurationError } from '../../../../core/support/errors.js'
 import type { Connection } from '../../driver/driver.js'
 import { literal, parseSearchPath, type Statement } from '../../statement/index.js'
 
@@ -14,7 +15,10 @@ interface Commands {
   readonly beforeStatement: readonly string[]
 }
 
-type Sent = Pick<Statement, 'kind' | 'isMulti' | 'transactionAfter'>
+type Sent = Pick<Statement, 'kind' | 'isMulti' | 'transactionAfter' | 'outlastsTransaction'>
+
+const OUTLASTS_SETTINGS =
+  "behind a pooler, a reader's role, settings and read-only mode last for one transaction, so this text would lose them at its COMMIT or ROLLBACK. Send what follows that statement as a query of its own"
 
 const COMMANDS = new WeakMap<Connection, Commands>()
 
@@ -23,10 +27,17 @@ export function applyToEachTransaction(connection: Connection, settings: readonl
   COMMANDS.set(connection, { afterBegin: settings.map(setLocal), beforeStatement: [`SELECT ${calls.join(', ')}`] })
 }
 
+/** The error for a text of which a part would run without the settings. */
+export function refusalOfText(connection: Connection, { outlastsTransaction }: Sent): ConfigurationError | undefined {
+  return outlastsTransaction && COMMANDS.has(connection) ? new ConfigurationError(OUTLASTS_SETTINGS) : undefined
+}
+
 /** The statements that must travel with this one, as `Facts.settings`. `undefined`: none. */
 export function settingsToApply(connection: Connection, statement: Sent): readonly string[] | undefined {
+  if (statement.kind === 'end') return statement.transactionAfter === 'open' ? COMMANDS.get(connection)?.afterBegin : undefined
+
   const commands = commandsFor(connection)
-  if (commands === undefined || statement.kind === 'end') return undefined
+  if (commands === undefined) return undefined
   return statement.isMulti || statement.transactionAfter === 'open' ? commands.afterBegin : commands.beforeStatement
 }
 

@@ -90,6 +90,7 @@ export function analyse(text: string): Statement {
     declaresCursor: parsed.statements.some(each => each.DeclareCursorStmt !== undefined),
     hasBackslash: text.includes('\\'),
     isMulti: parts.length > 1,
+    outlastsTransaction: parts.length > 1 && outlastsTransaction(parts),
     transactionAfter: last?.transactionAfter ?? 'unchanged',
     readOnly: kind === 'begin' && suitsStandby(parts[0]!.modes!),
     modes: parts.length === 1 ? parts[0]!.modes : undefined,
@@ -163,6 +164,10 @@ function touchesOnlyRows(statements: readonly Fields[], names: NameCollector): b
   const [statement, ...others] = statements
   if (statement === undefined || others.length > 0) return false
   return [...Object.keys(statement), ...names.otherNodes].every(tag => ROWS.has(tag))
+}
+
+function outlastsTransaction(parts: readonly Part[]): boolean {
+  return parts.some(({ kind, transactionAfter }, at) => kind === 'end' && (at < parts.length - 1 || transactionAfter === 'open'))
 }
 
 function kindOf(parts: readonly Part[], names: NameCollector): Part['kind'] | 'unknown' {

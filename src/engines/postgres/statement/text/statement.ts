@@ -100,6 +100,8 @@ export interface Statement {
   readonly isSkimmed?: boolean
   /** Whether the text has more than one statement. */
   readonly isMulti: boolean
+  /** Whether a text of several statements ends a transaction, and then runs or begins more. Default false. */
+  readonly outlastsTransaction?: boolean
   /** Whether a transaction is open after the text has run without an error. `unchanged`: as before. */
   readonly transactionAfter: 'unchanged' | 'open' | 'closed'
   /**

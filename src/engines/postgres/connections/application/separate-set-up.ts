@@ -1,0 +1,115 @@
+/**
+ * Sets up one pool's own connections to the primary, so that nothing of its setup reaches the writer.
+ *
+ * **The read pool cannot write.** A direct connection is made read-only after the application's hook. Behind a pooler such a SET
+ * would stay on a session that other clients get next. So there each transaction is made read-only instead (`transaction-settings.ts`).
+ *
+ * **A pooler gives the same sessions to all clients of one user.** If that is the writer's user too, the reader's hooks could make
+ * the writer read-only, or give it their role. So they run in a transaction that is rolled back, and the settings that the
+ * server reports at its end are applied to each later transaction.
+ *
+ * **A pool that may write** also sends statements that cannot share a transaction with settings, such as VACUUM. So it gets as
+ * few as possible: none in session mode, where its hooks run as usual, and none for what an ORM sets on every connection.
+ */
+import type pg from 'pg'
+import { ConfigurationError } from '../../../../core/support/errors.js'
+import { type Connection, OWN_TYPES, processIdOf, sendAndWait } from '../../driver/driver.js'
+import { HookTrial } from '../../driver/hook-trial.js'
+import { literal } from '../../statement/index.js'
+import type { PoolMode } from '../identify/pool-mode.js'
+import { applyToEachTransaction, type Setting } from './transaction-settings.js'
+
+type Hook = (client: pg.ClientBase) => unknown
+
+export interface SeparateSetUpContext {
+  readonly isReadOnly: boolean
+  /** Whether the server's ordinary connections have the same user. */
+  readonly sharesUser: boolean
+  probeMode(connection: Connection): Promise<PoolMode>
+}
+
+const READ_ONLY: Setting = { name: 'transaction_read_only', setting: 'on' }
+const READ_ONLY_DEFAULT = 'default_transaction_read_only'
+/** Sequelize sets these. A pooler keeps the first two with its client, and the last changes no result. */
+const MAY_LAST: ReadonlySet<string> = new Set(['TimeZone', 'standard_conforming_strings', 'client_min_messages'])
+
+/** `pg_settings` lists neither custom settings nor the role. The role comes last, since it may not make the other settings. */
+const CHANGED_SETTINGS = `SELECT name, pg_catalog.current_setting(name, true) AS setting FROM (
+  SELECT name, 1 AS place FROM pg_catalog.pg_settings WHERE source OPERATOR(pg_catalog.=) 'session'
+    AND name OPERATOR(pg_catalog.!~) '^(application_name|client_encoding|transaction_read_only|(default_)?transaction_(isolation|deferrable))$'
+  UNION SELECT pg_catalog.unnest($1::pg_catalog.text[]), 1
+  UNION SELECT 'role', 2 WHERE pg_catalog.current_setting('role') OPERATOR(pg_catalog.<>) 'none') AS names ORDER BY place`
+
+const NOT_CONTAINED =
+  "behind a pooler, a reader's connection hook could change the writer's sessions, because Tidemark cannot parse a text of it that may end a transaction. Give the reader a database user of its own, or let its hooks send only SET statements"
+
+export class SeparateSetUp {
+  /** Whether hooks must not run again after a reset, because their settings are applied to each transaction. */
+  isContained = false
+  readonly #context: SeparateSetUpContext
+  readonly #isPooled = new WeakMap<Connection, boolean>()
+  readonly #trials = new WeakMap<Connection, HookTrial>()
+  #mode: Promise<PoolMode> | undefined
+
+  constructor(context: SeparateSetUpContext) {
+    this.#context = context
+  }
+
+  /** Takes the place of the application's `hook`, on a new connection and after each reset. */
+  async onConnect(connection: Connection, hook: Hook | undefined): Promise<void> {
+    if (await this.#mustContain(connection)) {
+      this.isContained = true
+      this.#trials.set(connection, await HookTrial.begin(connection))
+    }
+
+    await hook?.(connection)
+    if (!this.#context.isReadOnly) return
+
+    if (await this.#leadsThroughPooler(connection)) applyToEachTransaction(connection, [READ_ONLY])
+    else await sendAndWait(connection, `SET ${READ_ONLY_DEFAULT} = on`)
+  }
+
+  /** Call it when the listeners have finished too. If it rejects, the connection must be closed. */
+  async finish(connection: Connection): Promise<void> {
+    const trial = this.#trials.get(connection)
+    if (trial === undefined) return
+
+    this.#trials.delete(connection)
+    trial.stop()
+    if (trial.hasLostStatements) throw new ConfigurationError(NOT_CONTAINED)
+
+    const { rows } = await sendAndWait(connection, { text: CHANGED_SETTINGS, values: [[...trial.customNames]], types: OWN_TYPES })
+    await sendAndWait(connection, 'ROLLBACK')
+
+    const made: Setting[] = rows.filter(({ name, setting }) => setting !== null && name !== READ_ONLY_DEFAULT)
+    const hasReadOnlyHook = rows.some(({ name, setting }) => name === READ_ONLY_DEFAULT && setting === 'on')
+    if (this.#context.isReadOnly || hasReadOnlyHook) applyToEachTransaction(connection, [READ_ONLY, ...made])
+    else await applyForWrites(connection, made)
+  }
+
+  async #mustContain(connection: Connection): Promise<boolean> {
+    const { isReadOnly, sharesUser, probeMode } = this.#context
+    if (!sharesUser || !(await this.#leadsThroughPooler(connection))) return false
+    if (isReadOnly) return true
+
+    // Containing the hooks is safe in either mode.
+    this.#mode ??= probeMode(connection).catch(() => 'transaction')
+    return (await this.#mode) === 'transaction'
+  }
+
+  /** A pooler makes up the process id that it gives at the login. */
+  async #leadsThroughPooler(connection: Connection): Promise<boolean> {
+    if (!this.#isPooled.has(connection)) {
+      const { rows } = await sendAndWait(connection, { text: 'SELECT pg_catalog.pg_backend_pid() AS pid', types: OWN_TYPES })
+      this.#isPooled.set(connection, Number(rows[0].pid) !== processIdOf(connection))
+    }
+    return this.#isPooled.get(connection) === true
+  }
+}
+
+async function applyForWrites(connection: Connection, settings: readonly Setting[]): Promise<void> {
+  if (settings.some(({ name }) => !MAY_LAST.has(name))) return applyToEachTransaction(connection, settings)
+
+  const commands = settings.map(({ name, setting }) => `SET "${name}" TO ${literal(setting)}`)
+  if (commands.length > 0) await sendAndWait(connection, commands.join('; '))
+}
