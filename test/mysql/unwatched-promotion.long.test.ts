@@ -57,6 +57,23 @@ describeEachFlavor('a promotion that a process has not watched', flavor => {
     for (const db of [await opened(), afterFailover]) await expect.poll(() => writerOf(db)).toBe('replica-1')
   })
 
+  test('stopping a writable replica for a backup is no promotion, but stopping it after it has lost its source is', async () => {
+    await start(flavor, 1)
+    await cluster.query('replica-1', 'SET GLOBAL read_only = OFF')
+    const idle = await openedIdle()
+    await cluster.query('replica-1', 'STOP REPLICA')
+    for (const db of [await opened(), idle]) expect(await writerOf(db)).toBe('primary')
+
+    await cluster.query('replica-1', 'START REPLICA')
+    await cluster.caughtUp()
+    await cluster.kill('primary')
+    const hasLostSource = async () => Number((await cluster.query('replica-1', 'SHOW REPLICA STATUS'))[0]!.Last_IO_Errno) > 0
+    await until(hasLostSource, 'the replica has lost its source')
+    await cluster.query('replica-1', 'STOP REPLICA')
+    await cluster.start('primary')
+    expect(await writerOf(await opened())).toMatch(BOTH_NAMED)
+  })
+
   test('a stray gets no writes while a replica receives from the unreachable primary, but does once that stops', async () => {
     await start(flavor, 2)
     const link = await tcpProxy(portOf(cluster.url('primary')))

@@ -63,12 +63,21 @@ export function isBehindConfigured(claim: Claim, rival: Claim): boolean {
 }
 
 /**
- * Returns the configured primary if no other writable server shares a source UUID with it, so that they belong to another
- * cluster. A lack of own commits does not rule a server out, because a new primary has none until its first write.
+ * Returns the configured primary if every other writable server is a stopped replica, or belongs to another cluster because
+ * it shares no source UUID with the configured primary.
  */
 export function soleOfCluster(writers: readonly Claim[]): Claim | undefined {
   const known = [...(writers.find(({ node }) => node.definesCluster)?.seen.executed?.highest.keys() ?? [])]
   const isOfOtherCluster = ({ seen: { executed } }: Claim) => known.length > 0 && !known.some(uuid => executed?.highest.has(uuid))
-  const members = writers.filter(claim => claim.node.definesCluster || !isOfOtherCluster(claim))
+  const members = writers.filter(claim => claim.node.definesCluster || !(isStoppedReplica(claim) || isOfOtherCluster(claim)))
   return members.length === 1 && members[0]!.node.definesCluster ? members[0] : undefined
+}
+
+/**
+ * Whether the server is a replica without `read_only` whose replication is stopped, as for a backup. A lack of own commits does
+ * not show that, because a new primary has none until its first write. But a failover removes the channel, or stops it after
+ * it has lost its source.
+ */
+function isStoppedReplica({ seen: { executed } }: Claim): boolean {
+  return executed?.isSuspended === true && executed.own.every(uuid => numberIn(executed.highest, uuid) === 0n)
 }

@@ -128,6 +128,8 @@ export class Observer {
       isPrimary,
       source: isPrimary && !facts.follows ? undefined : facts.source,
       isReceiving: facts.isReceiving,
+      // Turning `read_only` off is no part of a backup.
+      isSuspended: facts.isSuspended && this.#readOnlyIn !== incarnation,
       group: facts.group,
       ofPrimary,
       servers: ofPrimary?.unlogged?.length ? this.#servers : undefined,

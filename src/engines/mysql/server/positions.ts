@@ -15,6 +15,8 @@ export interface Surroundings {
   readonly source?: string | undefined
   /** Whether it is connected to `source` now. */
   readonly isReceiving?: boolean | undefined
+  /** Whether its replication may merely have been stopped. */
+  readonly isSuspended?: boolean | undefined
   /** The answer to `GROUP`. */
   readonly group: Row
   /** The primary's last known GTIDs. */
@@ -44,14 +46,15 @@ export function refusalOf(row: Row, { isPrimary, group }: Surroundings): string 
 }
 
 export function executedOf(row: Row, around: Surroundings): Executed {
-  const { source, isReceiving, group } = around
+  const { source, isReceiving, isSuspended, group } = around
   if (isMariadb(row)) return ofMariadb(row, around)
   const executed = parseGtids(row.executed ?? '')
   const highest = raised(numbersOf(executed, 'highest'), numbersOf(parseGtids(row.owned ?? ''), 'highest'))
   const usual = group.group_replication_group_name || row.own!
   const tags = [...highest.keys()].filter(origin => origin.startsWith(`${usual}:`))
   // With parallel apply, the highest number may be visible before a lower one.
-  return { server: row.own!, source, isReceiving, own: [usual, ...tags], applied: numbersOf(executed, 'complete'), highest }
+  const applied = numbersOf(executed, 'complete')
+  return { server: row.own!, source, isReceiving, isSuspended, own: [usual, ...tags], applied, highest }
 }
 
 /** Whether `highest` includes all that readers have seen. A MariaDB replica tells that only by its own binary log. */
@@ -82,7 +85,7 @@ export function positionInAnswer(answer: unknown, incarnation: string): Position
  * last transaction of each domain. A domain is applied in order, so all its lower numbers are visible, too.
  */
 function ofMariadb(row: Row, around: Surroundings): Executed {
-  const { isPrimary, source, isReceiving, ofPrimary } = around
+  const { isPrimary, source, isReceiving, isSuspended, ofPrimary } = around
   const server = row.own!.split('-')[1]!
   const isOwn = (origin: string) => origin.endsWith(`-${server}`)
   const logged = numbersOf(parseGtids(row.logged ?? ''), 'highest')
@@ -99,7 +102,8 @@ function ofMariadb(row: Row, around: Surroundings): Executed {
 
   const own = new Set([row.own!, ...[...logged.keys()].filter(isOwn)])
   const unlogged = isPrimary && source === undefined ? [...replicated.keys()].filter(origin => !logged.has(origin)) : undefined
-  return { server, source, isReceiving, own: [...own], applied, highest: raised(logged, applied), unlogged, hidesGaps: true }
+  const highest = raised(logged, applied)
+  return { server, source, isReceiving, isSuspended, own: [...own], applied, highest, unlogged, hidesGaps: true }
 }
 
 /** An origin, and the number of its last transaction. */

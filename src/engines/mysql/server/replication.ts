@@ -19,6 +19,8 @@ export interface Replication {
   readonly hasChannel?: boolean | undefined
   /** Whether it is connected to `source` now. `undefined`: the user may not ask. */
   readonly isReceiving?: boolean | undefined
+  /** Whether its replication may merely have been stopped: it has kept its channel, which had not lost its source. */
+  readonly isSuspended?: boolean | undefined
   /** The row of `SHOW REPLICA STATUS`. */
   readonly status?: Row | undefined
   /** The filters of its channels. `undefined`: the user may not ask. */
@@ -44,7 +46,8 @@ export async function queryReplication(query: RunQuery, row: Row, isRefusal: (er
   if (channels === undefined) {
     const running = isMariadb(row) ? await orNothing(MARIADB_FOLLOWS) : undefined
     const rules = running && (await orNothing(MARIADB_FILTER))
-    return { follows: running && variablesIn(running).Slaves_running !== '0', filters: rules && filtersIn(rules) }
+    const follows = running && variablesIn(running).Slaves_running !== '0'
+    return { follows, isSuspended: follows === false, filters: rules && filtersIn(rules) }
   }
 
   const runs = (channel: Row) => Object.entries(channel).some(([name, is]) => /_(IO|SQL)_Running$/.test(name) && is !== 'No')
@@ -55,6 +58,8 @@ export async function queryReplication(query: RunQuery, row: Row, isRefusal: (er
     source: source && source !== '0' ? source : undefined,
     hasChannel: status !== undefined,
     isReceiving: (status?.Replica_IO_Running ?? status?.Slave_IO_Running) === 'Yes',
+    // STOP REPLICA keeps the error of the last attempt to connect.
+    isSuspended: status !== undefined && !runs(status) && status.Last_IO_Errno === '0',
     status,
     filters: filtersIn(channels),
   }
