@@ -262,8 +262,8 @@ export function describeConnectionState(flavor: MysqlFlavor, clusterOf: () => Cl
       proxy.onRequest = (chunk, socket) => void sent.set(socket, (sent.get(socket) ?? '') + chunk.toString('latin1'))
       const { query, addSetup } = await attached(withPort(url, proxy.port))
 
-      await query('SET @last_user = 1')
-      expect(await query('SELECT @last_user AS next_user')).toEqual([{ next_user: null }])
+      await query('SELECT @last_user := 1 FROM orders UNION SELECT 1')
+      expect(await query('SELECT @last_user AS next_user, @last_user := 0 AS n')).toMatchObject([{ next_user: null }])
       const [untilNextUser] = [...sent.values()].find(text => text.includes('next_user'))!.split('next_user')
       expect(
         untilNextUser!
@@ -273,7 +273,7 @@ export function describeConnectionState(flavor: MysqlFlavor, clusterOf: () => Cl
       ).toHaveLength(1)
 
       addSetup()
-      await query('SET @set_up = NULL')
+      await query('SELECT @set_up := NULL FROM orders UNION SELECT 1')
       expect(await query('SELECT @set_up AS set_up')).toEqual([{ set_up: 'yes' }])
     })
   })
@@ -384,7 +384,7 @@ export function describeConnectionState(flavor: MysqlFlavor, clusterOf: () => Cl
       tap.breaks = 'AS traces'
       const hasFailed = async () => {
         await db.session().query('INSERT INTO orders (code) VALUES (UUID())')
-        expect(await scalar(db.session(), 'SELECT LAST_INSERT_ID()')).toBe(0)
+        expect(await scalar(db.session(), 'SELECT last_id()')).toBe(0)
         return tap.count('AS traces') > 0
       }
       await until(hasFailed, 'the clearing is sent')
@@ -505,7 +505,8 @@ export function describeConnectionState(flavor: MysqlFlavor, clusterOf: () => Cl
     }
     await clusterOf().query('primary', 'SET GLOBAL read_only = OFF')
     await author.query("UPDATE orders SET at = NOW() WHERE code = 'maintained'")
-    expect([await untilServedBy(author, REPLICA, READ), author.lastOutcome?.possiblyLost]).toEqual([[1], false])
+    expect([await scalar(author, READ), author.lastOutcome?.possiblyLost]).toEqual([1, false])
+    expect(await untilServedBy(late.db.session(author.token()), REPLICA, READ)).toEqual([1])
   })
 
   test('a read-only primary serves no read after a promotion, however rare the polls are', async () => {

@@ -15,7 +15,7 @@ import { portOf, SECRET, until, withPort } from '../support/database.js'
 import { describeEachFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
 import { REMOVAL } from '../support/objects-page.js'
 import { tcpProxy } from '../support/tcp-proxy.js'
-import { CONNECTION_SCHEMA, describeConnectionState, releaseAfter } from './connection-state.js'
+import { CONNECTION_SCHEMA, describeConnectionState, inCheckout, releaseAfter } from './connection-state.js'
 import { nodeOf, open, PATIENCE_MS, runAll, scalar, untilServedBy } from './open-database.js'
 import { describeReleasedState, RELEASE_SCHEMA } from './released-state.js'
 
@@ -78,7 +78,7 @@ describeEachFlavor('the engine', flavor => {
     const session = db.session()
     const isKept = async () => {
       await session.query('INSERT INTO t VALUES (?, 1), (?, 1) ON DUPLICATE KEY UPDATE v = 1', [++ids, ++ids])
-      return (await scalar(session, 'SELECT ROW_COUNT()')) === 2
+      return (await scalar(session, 'SELECT ROW_COUNT()').catch(() => 'refused')) === 2
     }
     return until(isKept, 'a write is followed by no reset')
   }
@@ -210,7 +210,7 @@ describeEachFlavor('the engine', flavor => {
       // A reset would make FOUND_ROWS() forget the read.
       const isKept = async () => {
         await session.query('SELECT COUNT(*) FROM watched UNION ALL SELECT 1 UNION ALL SELECT 2 /* tidemark: primary */')
-        return (await scalar(session, 'SELECT FOUND_ROWS()')) === 3
+        return (await scalar(session, 'SELECT FOUND_ROWS()').catch(() => 'refused')) === 3
       }
       await until(isKept, 'the connection is left as it is')
     })
@@ -239,7 +239,7 @@ describeEachFlavor('the engine', flavor => {
       ]) {
         await untilKnown(db)
         await (sql.startsWith('UPDATE') ? db.session().query(sql) : releaseAfter(db, sql))
-        expect(await scalar(db.session(), state)).toBe('app,SYSTEM,latin1_german1_ci,0')
+        expect(await inCheckout(db, 'BEGIN', state)).toBe('app,SYSTEM,latin1_german1_ci,0')
       }
       await releaseAfter(db, 'START TRANSACTION')
       await db.session().query('INSERT INTO t VALUES (?, 1)', [++ids])

@@ -187,7 +187,10 @@ describeEachFlavor('the pool', flavor => {
         expect(await one(connection, look)).toBe(own)
         expect(await one(connection, WHERE)).toBe('primary')
       })
-      expect(await withConnection(db, connection => one(connection, `/* tidemark: primary */ ${look}`))).toBe(others)
+      await withConnection(db, async connection => {
+        await connection.beginTransaction()
+        expect(await one(connection, look)).toBe(others)
+      })
     })
 
     test('describes its previous statement, wherever that ran', async () => {

@@ -1,7 +1,10 @@
 /** What a release does to a tenant's database, and the warnings about state that a statement expects in vain. */
+import type { ResultSetHeader, RowDataPacket } from 'mysql2'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import type { TidemarkConfig } from '../../src/engines/mysql/index.js'
+import { ConfigurationError } from '../../src/index.js'
 import type { Cluster } from '../../src/testing/index.js'
+import { until } from '../support/database.js'
 import { inCheckout } from './connection-state.js'
 import { open, runAll, scalar } from './open-database.js'
 
@@ -97,7 +100,7 @@ export function describeReleasedState(clusterOf: () => Cluster): void {
       const pool = db.session().pool.promise()
       for (const sql of [...texts, ...texts]) {
         const connection = path === 'the pool' ? undefined : await pool.getConnection()
-        await (connection ?? pool).query(sql)
+        await (connection ?? pool).query(sql).catch(error => expect(error).toBeInstanceOf(ConfigurationError))
         connection?.release()
       }
       expect(log).toEqual([expect.stringContaining(`"${name}" needs the session state`)])
@@ -108,6 +111,36 @@ export function describeReleasedState(clusterOf: () => Cluster): void {
       expect(await inCheckout(db, ...texts)).toBeGreaterThan(0)
       expect(log).toEqual([])
     })
+  })
+
+  describe.each(['the pool', 'a checkout per statement'])('a statement whose state is gone is refused through %s', path => {
+    test.each([
+      ['@price', 'CALL price_of(@price)'],
+      ['LAST_INSERT_ID()', 'INSERT INTO orders (code) VALUES (CONCAT(LEFT(UUID(), 8), @resets := 1))'],
+    ])('%s', async (name, first) => {
+      const { db } = await alone({ guarantee: 'latest' })
+      const pool = db.pool.promise()
+      const send = async (sql: string) => {
+        const connection = path === 'the pool' ? undefined : await pool.getConnection()
+        await (connection ?? pool).query(sql).finally(() => connection?.release())
+      }
+
+      await send(first)
+      await expect(send(`INSERT INTO orders (code) VALUES (CONCAT('of ', IFNULL(${name}, 0)))`)).rejects.toThrow(/getConnection/)
+      expect(await clusterOf().query('primary', "SELECT code FROM orders WHERE code = 'of 0'")).toEqual([])
+    })
+  })
+
+  test('the next statement gets the id of a plain INSERT, as on a plain pool', async () => {
+    const { db } = await alone({ guarantee: 'latest' })
+    const pool = db.pool.promise()
+    const hasId = async () => {
+      const [{ insertId }] = await pool.query<ResultSetHeader>('INSERT INTO orders (code) VALUES (UUID())')
+      const [[row]] = await pool.query<RowDataPacket[]>('SELECT LAST_INSERT_ID() AS id').catch(() => [[undefined]])
+      expect([insertId, undefined]).toContain(row?.id)
+      return row !== undefined
+    }
+    await until(hasId, 'the tables with triggers are known, so that the INSERT is followed by no reset')
   })
 
   test('a statement that expects a variable of the connection event is not logged', async () => {

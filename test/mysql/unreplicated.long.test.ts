@@ -14,6 +14,8 @@ const SCHEMA = [
   'CREATE VIEW recent AS SELECT id FROM logins',
   'CREATE USER modest',
   'GRANT SELECT, INSERT, TRIGGER ON app.* TO modest',
+  'CREATE USER watcher',
+  'GRANT ALL ON *.* TO watcher',
 ]
 
 describeEachFlavor('tables that replicas lack', flavor => {
@@ -69,6 +71,16 @@ describeEachFlavor('tables that replicas lack', flavor => {
     ])
     expect((await problems('modest')).filter(each => each.mayMissWrites)).not.toEqual([])
     expect((await problems()).filter(each => each.mayMissWrites)).toEqual([])
+  })
+
+  test('with latest, the primary serves a user that cannot see the filters, unless the monitor’s user can', async () => {
+    const { db: monitored } = await open(cluster, { guarantee: 'latest', monitor: { user: 'watcher' } }, 'modest')
+    expect(await counted(monitored, 'logins')).toEqual([0, REPLICA])
+
+    const { db, log } = await open(cluster, { guarantee: 'latest' }, 'modest')
+    await scalar(db.session(), 'SELECT COUNT(*) FROM logins')
+    expect(db.reasons()).toMatchObject([{ reason: 'primary-only' }])
+    expect(log).toEqual([expect.stringContaining('hide their replication filters')])
   })
 
   test('a replica’s filter sends the table, views and read-only transactions to the primary, also once it is removed', async () => {

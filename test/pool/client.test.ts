@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { NeedsPrimaryError, type Tidemark } from '../../src/engines/postgres/index.js'
-import { until } from '../support/database.js'
+import { openDatabase, until } from '../support/database.js'
 import { onReplica } from '../support/replicas.js'
 import { called, createNotes, type Setup, setUp, withClient } from './setup.js'
 
@@ -140,6 +140,17 @@ describe('session state ties a client until it is released, and goes with it', (
       await client.query('commit')
       expect((await client.query('show application_name')).rows).toEqual([{ application_name: 'tidemark' }])
     })
+  })
+
+  test('a SET is logged if its client is released before any other statement', async () => {
+    const lines: string[] = []
+    await using own = await openDatabase(setup.cluster, { guarantee: 'latest', logger: { warn: line => lines.push(line) } })
+    const logged = () => lines.filter(line => line.includes('nothing but a SET'))
+
+    await withClient(own.pool, client => client.query('SET ROLE pg_monitor').then(() => client.query('select 1')))
+    expect(logged()).toEqual([])
+    await withClient(own.pool, client => client.query('SET ROLE pg_monitor'))
+    expect(logged()).toHaveLength(1)
   })
 
   test('a temporary table', async () => {

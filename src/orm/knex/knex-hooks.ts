@@ -23,9 +23,8 @@ export function ignoredPatchesOf(client: KnexClient, pool: TarnPool): IgnoredHoo
   // Lucid replaces the method only to connect with `getRuntimeConnectionSettings`.
   const connecting = client.getRuntimeConnectionSettings ? [] : ['acquireRawConnection', '_acquireOnlyConnection']
 
-  // A patch of `acquire` for all pools is taken for a tracer's, which passes its context on there.
   return [
-    ...ofEarlierPool(['acquire'], PATCH_LATER, { setsUp: Object.hasOwn(pool, 'acquire') }),
+    ...ofEarlierPool(['acquire'], PATCH_LATER, SETS_UP),
     ...ofEarlierPool(['release'], PATCH_LATER),
     ...ofClient(connecting, USE_AFTER_CREATE, SETS_UP),
     ...ofClient(client.searchPath ? [] : ['setSchemaSearchPath'], USE_AFTER_CREATE, SETS_UP),

@@ -46,9 +46,7 @@ export function ignoredHooksOf(sequelize: Sequelize): IgnoredHook[] {
   return [
     ...allPoolsOf(sequelize).flatMap(pool => {
       const ofPool = patchesOf("Sequelize's pool", copyInstance(pool, {}), isOriginal)
-      // A patch of `acquire` for all pools is taken for a tracer's, which passes its context on there.
-      const setsUp = Object.hasOwn(pool, 'acquire')
-      return [...ofPool(['acquire'], PATCH_LATER, { setsUp }), ...ofPool(RETURNING_METHODS, PATCH_LATER)]
+      return [...ofPool(['acquire'], PATCH_LATER, SETS_UP), ...ofPool(RETURNING_METHODS, PATCH_LATER)]
     }),
     ...ofManager(['_connect'], 'Set up connections in the hook afterConnect', SETS_UP),
     ...ofManager(['validate', '_validate', 'disconnect', '_disconnect'], CLOSED_BY_TIDEMARK),

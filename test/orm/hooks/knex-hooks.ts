@@ -6,12 +6,14 @@ import { always, type Hook, type HookTable, onArgument, onEvent, onResult, patch
 
 const onPool = (event: string) => onEvent('client.pool', event)
 
-function patchAcquire(orm: Knex, use: Use): void {
-  patch(orm, 'client.pool.acquire', acquire => {
+function patchAcquire(orm: Knex, use: Use, path = 'client.pool.acquire'): void {
+  patch(orm, path, acquire => {
     const pending: { promise: Promise<Connection> } = acquire()
     return { promise: pending.promise.then(connection => use(connection).then(() => connection)) }
   })
 }
+
+const ACQUIRE_OF_ALL_POOLS = 'client.pool.constructor.prototype.acquire'
 
 const HOOKS: Hook<Knex>[] = [
   {
@@ -30,6 +32,7 @@ const HOOKS: Hook<Knex>[] = [
   ...['destroyRequest', 'destroySuccess'].map(event => ({ ...onPool(event), ...always('logged') })),
 
   { name: 'client.pool.acquire', add: patchAcquire, before: 'refused', after: 'sets tenant' },
+  { name: ACQUIRE_OF_ALL_POOLS, add: (orm, use) => patchAcquire(orm, use, ACQUIRE_OF_ALL_POOLS), ...always('refused') },
   { ...onArgument('client.pool.release'), before: 'logged', after: 'runs' },
   { ...onResult('client.pool.creator'), ...always('refused') },
   { ...onArgument('client.pool.validate'), ...always('logged') },

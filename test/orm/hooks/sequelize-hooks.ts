@@ -23,6 +23,7 @@ const HOOKS: Hook<Sequelize>[] = [
   { ...onHook('afterDisconnect'), before: 'refused', after: 'logged' },
 
   { ...onResult('connectionManager.pool.acquire'), before: 'refused', after: 'sets tenant' },
+  { ...onResult('connectionManager.pool.constructor.prototype.acquire'), before: 'refused' },
   { ...onArgument('connectionManager.pool.release'), before: 'logged', after: 'runs' },
 
   { ...onResult('connectionManager.getConnection'), ...always('sets tenant') },

@@ -51,6 +51,11 @@ export class Traces {
     return this.#isNewLease
   }
 
+  /** Whether the traces are all of this user, so that they are not cleared before a statement that asks for them. */
+  areOf(user: unknown): boolean {
+    return this.#user === user
+  }
+
   released(): void {
     this.#isNewLease = true
   }

@@ -9,6 +9,7 @@
  * filter is removed, the rows that it has dropped stay away.
  */
 import type { OperatorLog } from '../../../core/events/operator-log.js'
+import type { Node } from '../../../core/node/node.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { describeError } from '../../../core/support/describe-error.js'
 import { inBackground } from '../../../core/support/in-background.js'
@@ -43,6 +44,7 @@ export class UnreplicatedTables {
   readonly #names = new Set<string>()
   /** The nodes and roles for which some user was shown the filters. */
   readonly #shown = new Set<string>()
+  readonly #hiding = new WeakSet<Node>()
   #isAllUnlogged = false
   /** Counts new filters and unlogged writes. Until a list includes the newest, no replica serves. */
   #reasons = 0
@@ -78,6 +80,9 @@ export class UnreplicatedTables {
     return this.#isAnyTable || (words?.some(word => this.#names.has(word)) ?? true)
   }
 
+  /** Whether the node has shown its filters to none of our users, so that replicas may lack any table. */
+  readonly hidesFilters = (node: Node): boolean => this.#hiding.has(node)
+
   /** Reads the list. Returns a promise if a read should wait for it. It never rejects. */
   refresh(): Promise<void> | undefined {
     if (this.#reading === undefined) inBackground(() => this.#begin())
@@ -95,7 +100,12 @@ export class UnreplicatedTables {
     if (server === undefined || !node.usable || node.refusal !== undefined) return
     const own = node.role === 'primary' ? logFilters : filters
     if (own !== undefined) this.#shown.add(`${node.role} ${node.id}`)
-    else if (!this.#shown.has(`${node.role} ${node.id}`)) this.#context.log.once('hidden-filters', hiddenFilters(server))
+    if (this.#shown.has(`${node.role} ${node.id}`)) this.#hiding.delete(node)
+    else {
+      this.#hiding.add(node)
+      this.#context.log.once('hidden-filters', hiddenFilters(server))
+    }
+
     for (const filter of own ?? []) {
       const name = `${node.id} has ${describeFilter(filter)}`
       if (this.#filters.has(name)) continue
@@ -190,4 +200,4 @@ const UNLOGGED =
   'a statement has written with sql_log_bin off, so no replica gets its changes. This process reads the tables that it names from the primary. Other processes, and this one after a restart, miss those rows on replicas'
 
 const hiddenFilters = (server: Row) =>
-  `the servers hide their replication filters from this user. If they have any, reads of the filtered tables miss writes. Grant ${privilegesForFilters(server)}`
+  `the servers hide their replication filters from this user. With the default guarantee, the primary therefore serves the reads. Otherwise reads of filtered tables miss writes. Grant ${privilegesForFilters(server)}`

@@ -1,5 +1,6 @@
-/** Tells the operator of state that Tidemark has removed from a connection, where the application may rely on it. */
+/** Logs the state that Tidemark has removed from a connection, and refuses a statement that is known to rely on it. */
 import type { OperatorLog } from '../../../core/events/operator-log.js'
+import { ConfigurationError } from '../../../core/support/errors.js'
 import type { Lease } from '../connections/lease.js'
 import { IN_TRANSACTION, statusOf } from '../driver/server-status.js'
 import { USER_VARIABLE } from '../statement/expected-state.js'
@@ -10,31 +11,53 @@ const MAX_KINDS = 20
 /** The beginning of a statement, without any value. */
 const KIND = /^\s*(set\s+(?:(?:session|local)\s+)?[@\w.]+|\w+)/i
 const MAX_VARIABLES = 100
+const OF_PREVIOUS_STATEMENT = /last_insert_id|identity|found_rows|row_count/i
 const REMEDY = 'Send statements that belong together on one connection from getConnection()'
 
 export class DroppedState {
   readonly #log: OperatorLog
   readonly #checkedVariables = new Set<string>()
+  /** The variables that a lease's only statement has assigned. A plain pool would have kept them for the next statement. */
+  readonly #droppedVariables = new Set<string>()
+  /** A plain pool would lend this connection next. */
+  #lastReleased: object | undefined
 
   constructor(log: OperatorLog) {
     this.#log = log
   }
 
   /**
-   * The first statement of a lease expects this state. The statement that was meant to leave it proves nothing: any INSERT
-   * leaves an id, and any procedure may set a variable. If a promise is returned, the statement waits for it. Never rejects.
+   * The first statement of a lease expects this state. If a promise is returned, the statement waits for it. It rejects if the
+   * state is known to be gone, because the statement would go on with 0, NULL or the id of another row.
    */
-  beforeFirstStatement(lease: Lease, expects: readonly string[]): Promise<void> | undefined {
+  beforeFirstStatement(lease: Lease, expects: readonly string[], user: unknown): Promise<void> | undefined {
     const builtIn = expects.filter(name => !USER_VARIABLE.test(name))
     for (const name of builtIn) this.#ofExpected(name)
+
+    const trace = builtIn.find(name => OF_PREVIOUS_STATEMENT.test(name))
+    const hasTraces = lease.connection === this.#lastReleased && lease.hasTracesOf(user)
+    if (trace !== undefined && !hasTraces) {
+      // Otherwise a connection with the traces of several users would be refused for good.
+      lease.leavesState()
+      return Promise.reject(refusalFor(trace))
+    }
 
     // A check would change what ROW_COUNT() returns. And the application's own placeholders may look like variables.
     if (builtIn.length > 0 || lease.connection.config.queryFormat) return undefined
 
     const checked = this.#checkedVariables
-    const variables = expects.filter(name => !checked.has(name)).slice(0, MAX_VARIABLES - checked.size)
-    for (const name of variables) checked.add(name)
+    const unchecked = expects.filter(name => !checked.has(name)).slice(0, MAX_VARIABLES - checked.size)
+    for (const name of unchecked) checked.add(name)
+    const variables = expects.filter(name => unchecked.includes(name) || this.#droppedVariables.has(name))
     return variables.length === 0 ? undefined : this.#checkVariables(lease, variables)
+  }
+
+  /** Call it when the application is done with a connection. `assigns`: the variables of the lease's only statement. */
+  noteRelease({ connection }: Lease, assigns: readonly string[] | undefined): void {
+    this.#lastReleased = connection
+    if (assigns === undefined) return
+
+    for (const name of assigns) if (this.#droppedVariables.size < MAX_VARIABLES) this.#droppedVariables.add(name)
   }
 
   /** Warns if no reset can undo a USE on this connection. */
@@ -72,11 +95,15 @@ export class DroppedState {
     )
   }
 
-  /** The `connection` event or `init_connect` may set a variable on every connection, so the server is asked, once per name. */
+  /** The `connection` event or `init_connect` may set a variable on every connection, so the server is asked. */
   async #checkVariables({ wire }: Lease, names: readonly string[]): Promise<void> {
     const columns = names.map((name, index) => `${name} IS NULL AS v${index}`)
     const [row] = await wire.query(`SELECT ${columns} LIMIT 1`).catch(() => [])
-    for (const [index, name] of names.entries()) if (row?.[`v${index}`] === '1') this.#ofExpected(name)
+    const missing = names.filter((_, index) => row?.[`v${index}`] === '1')
+    for (const name of missing) this.#ofExpected(name)
+
+    const dropped = missing.find(name => this.#droppedVariables.has(name))
+    if (dropped !== undefined) throw refusalFor(dropped)
   }
 
   #ofExpected(name: string): void {
@@ -85,4 +112,10 @@ export class DroppedState {
       `"${name}" needs the session state of an earlier statement, but that statement's connection was released. Tidemark removes such state, so the result can be NULL, 0 or empty. ${REMEDY}`,
     )
   }
+}
+
+function refusalFor(name: string): ConfigurationError {
+  return new ConfigurationError(
+    `"${name}" needs the session state of an earlier statement, which ran on another connection or before a reset. ${REMEDY}`,
+  )
 }

@@ -1,4 +1,4 @@
-/** Finds the state that a statement expects earlier statements to have left on its connection. Only warnings depend on it. */
+/** Finds the state that a statement expects earlier statements to have left on its connection. */
 import type { Token } from './tokenize.js'
 
 const QUERIES = new Set(['select', 'with', '(', 'insert', 'replace', 'update', 'delete', 'do'])
@@ -29,6 +29,15 @@ export function expectedState(tokens: readonly Token[]): string[] | undefined {
   if (tokens.includes('get_lock')) names.delete('RELEASE_LOCK()')
   if (tokens.includes('nextval') || tokens.includes('next')) names.delete('LASTVAL()')
   return names.size === 0 ? undefined : [...names]
+}
+
+/** The variables that the statements may assign. `undefined`: there are none. */
+export function assignedVariables(statements: readonly (readonly Token[])[]): string[] | undefined {
+  const names = statements.flatMap(tokens => {
+    const onlyRead = QUERIES.has(tokens[0]!) ? unassignedVariables(tokens) : []
+    return tokens.filter(token => USER_VARIABLE.test(token) && !onlyRead.includes(token))
+  })
+  return names.length === 0 ? undefined : names
 }
 
 function builtInStateAt(tokens: readonly Token[], at: number): string | undefined {

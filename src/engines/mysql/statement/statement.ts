@@ -45,6 +45,8 @@ export interface Statement {
   readonly looksBack: boolean
   /** @internal What the text expects of earlier statements on its connection, such as `LAST_INSERT_ID()` or `@total`. Default: nothing. */
   readonly expects?: readonly string[] | undefined
+  /** @internal The user variables that the text may assign. Default: none. */
+  readonly assigns?: readonly string[] | undefined
   /** Whether the text is SET TRANSACTION for the next transaction alone. */
   readonly setsNextTransaction: boolean
   /** For a `begin` and for SET TRANSACTION: whether the text says READ ONLY. */
