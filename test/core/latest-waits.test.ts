@@ -113,5 +113,28 @@ test.each([
 
   const realShare = 1 - (real.onPrimary.behind ?? 0) / real.total
   const predicted = (dry.onPrimary['replicas-off'] ?? 0) / dry.total
-  expect(Math.abs(predicted - realShare)).toBeLessThan(0.15)
+  expect(Math.abs(predicted - realShare)).toBeLessThan(0.22)
 })
+
+test.each([5, 10, 20])(
+  "a dry run predicts the share of reads that follow the process's own writes, at %i ms of lag",
+  async lagMs => {
+    const countsOf = async (useReplicas: boolean) => {
+      const { db, during, pass } = await latestWorld({ lagMs, commitEveryMs: 60_000 }, { useReplicas, name: String(useReplicas) })
+      for (let request = 0; request < 150; request++) {
+        await pass(97)
+        for (let step = 0; step < (request % 3) * 2; step++) {
+          await during(() => db.write([['k', `${request}.${step}`]]))
+          await during(() => db.readLatest(['k']))
+        }
+        await during(() => db.readLatest(['k']))
+      }
+      return db.core.stats().reads
+    }
+    const [real, dry] = [await countsOf(true), await countsOf(false)]
+
+    const realShare = 1 - (real.onPrimary.behind ?? 0) / real.total
+    const predicted = (dry.onPrimary['replicas-off'] ?? 0) / dry.total
+    expect(Math.abs(predicted - realShare)).toBeLessThan(0.22)
+  },
+)

@@ -1,5 +1,5 @@
 /**
- * Measures a replication lag that is shorter than the poll interval, without any query to the primary.
+ * Measures a replication lag that is shorter than the poll interval.
  *
  * **The problem.** In a dry run, a process that does not write learns the primary's position only from its polls, every 500 ms.
  * A replica that lags by 400 ms has often reached that position by its own next poll. It then seems to have no lag, although it
@@ -7,6 +7,9 @@
  *
  * **The method.** Take a position when the primary has just reported it. Poll the replicas after each of a few delays, until one
  * has that position. The lag exceeds the last delay at which all of them lacked it.
+ *
+ * **With `latest`,** the moment matters too, because reads often follow a commit closely. So a few random reads per second poll
+ * the primary, and measure how long they would have waited. The other reads take the last such result for their own.
  */
 import type { Cluster } from '../cluster/cluster.js'
 import type { Monitor } from '../cluster/monitor.js'
@@ -19,8 +22,11 @@ import { inBackground } from '../support/in-background.js'
 
 /** The regular polls reveal a longer lag. */
 const MAX_DELAY_MS = 500
-/** The waits of `latest`, and the lags that the dry run's result distinguishes. */
-const DELAYS_MS = [0, 2, 5, LATEST_WAIT_MS, 100, 200, MAX_DELAY_MS]
+/** The lags that the dry run's result distinguishes. */
+const DELAYS_MS = [LATEST_WAIT_MS, 100, 200, MAX_DELAY_MS]
+/** A read waits only if the poll that ends its wait is also expected within {@link LATEST_WAIT_MS}. */
+const LATEST_DELAYS_MS = [0, 2, 4, 6, 8]
+const SAMPLED_READS_PER_SECOND = 4
 
 export interface LagSamplerParts {
   readonly cluster: Cluster
@@ -30,18 +36,17 @@ export interface LagSamplerParts {
 }
 
 export class LagSampler {
-  /**
-   * How long a read with the guarantee `latest` would have waited for a replica at the last sample. Samples fall at moments that
-   * have nothing to do with commits, so over time they meet a replica that is behind as often as reads would.
-   */
-  latestWaitMs = 0
   readonly #parts: LagSamplerParts
   readonly #delaysMs: readonly number[]
   readonly #unsubscribe: () => void
   #state: 'idle' | 'requested' | 'sampling' | 'closed' = 'idle'
-  #timer: Timer | undefined
+  readonly #timers = new Set<Timer>()
   #lastMs = 0
   #previousMs = 0
+  #latestWaitMs = 0
+  /** The number of reads with `latest` in about the last second. Each counts less as it ages. */
+  #recentReads = 0
+  #lastReadAt = Number.NEGATIVE_INFINITY
 
   constructor(parts: LagSamplerParts) {
     const boundMs = Math.min(parts.commitWaitMs ?? MAX_DELAY_MS, MAX_DELAY_MS)
@@ -57,6 +62,19 @@ export class LagSampler {
     return Math.min(this.#lastMs, this.#previousMs)
   }
 
+  /** Call it once for a read with `latest`. Returns how long that read would probably wait for a replica. */
+  drawLatestWaitMs(): number {
+    const { clock, cluster, monitor } = this.#parts
+    const now = clock.now()
+    this.#recentReads = this.#recentReads * Math.exp((this.#lastReadAt - now) / 1_000) + 1
+    this.#lastReadAt = now
+
+    const { primary } = cluster
+    const isSampled = clock.random() * this.#recentReads < SAMPLED_READS_PER_SECOND
+    if (isSampled && primary?.usable && !monitor.isResting) void inBackground(() => this.#sampleRead(primary))
+    return this.#latestWaitMs
+  }
+
   /** Takes a sample at the primary's next answer. */
   request(): void {
     if (this.#state === 'idle') this.#state = 'requested'
@@ -65,7 +83,7 @@ export class LagSampler {
   close(): void {
     this.#state = 'closed'
     this.#unsubscribe()
-    this.#timer?.cancel()
+    for (const timer of this.#timers) timer.cancel()
   }
 
   async #sample(primary: Node): Promise<void> {
@@ -73,9 +91,9 @@ export class LagSampler {
     if (position === undefined) return
 
     this.#state = 'sampling'
-    const lagMs = await this.#measure(position)
+    const missed = await this.#countMisses(position, this.#delaysMs)
     this.#previousMs = this.#lastMs
-    this.#lastMs = lagMs
+    this.#lastMs = missed === 0 ? 0 : this.#delaysMs[missed - 1]! + 1
     if (this.#state === 'sampling') this.#state = 'idle'
   }
 
@@ -86,36 +104,46 @@ export class LagSampler {
     return flushed === undefined || cluster.lineage === undefined ? cluster.polledPosition : Position.at(cluster.lineage, flushed)
   }
 
-  async #measure(position: Position): Promise<number> {
+  async #sampleRead(primary: Node): Promise<void> {
+    await this.#parts.monitor.poll(primary)
+    const position = this.#replicablePosition(primary)
+    if (position === undefined || this.#state === 'closed') return
+
+    const missed = await this.#countMisses(position, LATEST_DELAYS_MS)
+    this.#latestWaitMs = LATEST_DELAYS_MS[missed] ?? Number.POSITIVE_INFINITY
+  }
+
+  /** At how many of the delays, from the first on, every replica still lacks `position`. */
+  async #countMisses(position: Position, delaysMs: readonly number[]): Promise<number> {
     const { clock, cluster, monitor } = this.#parts
     const startedAt = clock.now()
     const replicas = cluster.nodes.filter(node => isReadable(node, undefined))
     // The answers of a balanced address come from several servers, so they prove no lag.
     const lacksIt = (node: Node) => !node.balanced && cluster.appliedOn(node)?.includes(position) === false
+    if (replicas.length === 0 || !replicas.every(lacksIt)) return 0
 
-    let lagMs = 0
-    let waitMs = 0
-    for (const delayMs of this.#delaysMs) {
-      if (replicas.length === 0 || !replicas.every(lacksIt)) break
-      waitMs = delayMs
-      if (delayMs > LATEST_WAIT_MS) this.latestWaitMs = waitMs
+    let missed = 0
+    for (const delayMs of delaysMs) {
       await this.#sleepUntil(startedAt + delayMs)
       // A resting monitor must poll all nodes or none.
       if (monitor.isResting) break
 
       await Promise.all(replicas.map(node => monitor.poll(node)))
       if (this.#state === 'closed' || !replicas.every(lacksIt)) break
-      lagMs = delayMs + 1
+      missed++
     }
-
-    this.latestWaitMs = waitMs
-    return lagMs
+    return missed
   }
 
   #sleepUntil(time: number): Promise<void> {
     const { clock } = this.#parts
     return new Promise(resolve => {
-      this.#timer = clock.setTimer(resolve, Math.max(0, time - clock.now()))
+      const wake = () => {
+        this.#timers.delete(timer)
+        resolve()
+      }
+      const timer = clock.setTimer(wake, Math.max(0, time - clock.now()))
+      this.#timers.add(timer)
     })
   }
 }

@@ -11,10 +11,10 @@ import type { ReadRequest } from './walk.js'
 /** See `LagSampler`. */
 export interface SampledLag {
   readonly lagMs: number
-  readonly latestWaitMs: number
+  drawLatestWaitMs(): number
 }
 
-const NO_LAG: SampledLag = Object.freeze({ lagMs: 0, latestWaitMs: 0 })
+const NO_LAG: SampledLag = Object.freeze({ lagMs: 0, drawLatestWaitMs: () => 0 })
 
 /** The ladder that replaces all others. It keeps the limits of the configured rung `primary()`. */
 export function withoutReplicas(configured: Ladder): Ladder {
@@ -23,7 +23,7 @@ export function withoutReplicas(configured: Ladder): Ladder {
 
 /**
  * The reason of a read while replicas are off. `request` has the ladder that would apply otherwise. The switch must not load
- * the primary, so `latest` and commit wait send no position query: the replicas' recent lag stands for their fence.
+ * the primary, so no read with `latest` or commit wait waits for a position query: sampled lag stands for their fence.
  */
 export function reasonWithoutReplicas(request: ReadRequest, router: Router, commitWaitMs = 0, sampled = NO_LAG): PrimaryReason {
   const { cluster, waitingRoom } = router
@@ -36,7 +36,7 @@ export function reasonWithoutReplicas(request: ReadRequest, router: Router, comm
     const maxLagMs = guarantee === 'commit-wait' ? commitWaitMs : LATEST_WAIT_MS
     if (replicas.every(node => isTooOld(node, maxLagMs, cluster))) return 'behind'
     if (guarantee === 'commit-wait') return sampled.lagMs > maxLagMs ? 'behind' : 'replicas-off'
-    return router.allowanceOf(request.requester).spend(sampled.latestWaitMs, router.situation(request).now)
+    return router.allowanceOf(request.requester).spend(sampled.drawLatestWaitMs(), router.situation(request).now)
       ? 'replicas-off'
       : 'behind'
   }
