@@ -1,13 +1,15 @@
 /** The replica was promoted, and the address in `primary` has followed it through a gateway, which then goes silent. */
+
 import { fork } from 'node:child_process'
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { tidemark as mysql } from '../../src/engines/mysql/index.js'
-import { tidemark as postgres, type Tidemark } from '../../src/engines/postgres/index.js'
+import { tidemark as postgres } from '../../src/engines/postgres/index.js'
 import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.js'
 import { portOf, SECRET, until, withPort } from '../support/database.js'
+import { partsOf } from '../support/inside.js'
 import { describeFlavor } from '../support/mysql-flavors.js'
 import { pgBouncerMissing, startPgBouncer } from '../support/pgbouncer.js'
 import { tcpProxy } from '../support/tcp-proxy.js'
@@ -47,7 +49,7 @@ async function openBehindGateway(cluster: Cluster, open: typeof postgres | typeo
   const db = await open({ ...options, primary: gateway.url, replicas: [cluster.url('replica-1')] })
   onTestFinished(() => db.close())
 
-  const { cluster: known }: Tidemark['core'] = Reflect.get(db, 'core')
+  const { cluster: known } = partsOf(db).core
   const [declared, other] = [known.nodes[0]!, known.nodes[1]!]
   await until(() => declared.usable && other.usable, 'both servers answer')
 
@@ -105,7 +107,7 @@ async function openBehindPooler(cluster: Cluster, replicaUrl: string) {
   const db = await postgres({ ...options, primary: pooler.url, replicas: [replicaUrl] })
   onTestFinished(() => pooler.close().then(() => db.close()))
 
-  const { cluster: known }: Tidemark['core'] = Reflect.get(db, 'core')
+  const { cluster: known } = partsOf(db).core
   const [declared, other] = [known.nodes[0]!, known.nodes[1]!]
   await until(() => declared.usable && other.usable, 'both servers answer')
 

@@ -1,4 +1,5 @@
 /** Stuck and promoted replicas on real servers. `src/core/routing/moves.test.ts` has the times and the back-off. */
+
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createConnection } from 'mysql2/promise'
 import pg from 'pg'
@@ -13,6 +14,7 @@ import { tidemark as postgres } from '../../src/engines/postgres/index.js'
 import { openProxy } from '../../src/proxy/open-proxy.js'
 import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.js'
 import { portOf, until } from '../support/database.js'
+import { partsOf } from '../support/inside.js'
 import { describeEachFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
 import { tcpProxy } from '../support/tcp-proxy.js'
 
@@ -172,7 +174,7 @@ describe('PostgreSQL', () => {
       onTestFinished(() => db.close())
       return {
         visit: async (hint = '') => (await db.session().query(hint + READ)).rows[0]!.port,
-        behindMs: () => db.core.cluster.nodes[1]?.servers.behindMs,
+        behindMs: () => partsOf(db).core.cluster.nodes[1]?.servers.behindMs,
         page: () => db.session().run(() => page(async () => (await db.pool.query(READ)).rows[0].port)),
         async hold() {
           const client = await db.pool.connect()
@@ -218,7 +220,7 @@ describeEachFlavor('sick replicas', flavor =>
       }
       return {
         visit: hint => db.session().run(() => read(hint)),
-        behindMs: () => db.core.cluster.nodes[1]?.servers.behindMs,
+        behindMs: () => partsOf(db).core.cluster.nodes[1]?.servers.behindMs,
         page: () => db.session().run(() => page(read)),
         async hold() {
           const connection = await pool.getConnection()

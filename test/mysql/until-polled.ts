@@ -1,5 +1,6 @@
 import type { Tidemark } from '../../src/engines/mysql/index.js'
 import { until } from '../support/database.js'
+import { partsOf } from '../support/inside.js'
 
 /** Waits until the process has judged every server that answers by its present state. Facts are cached for 250 ms. */
 export async function untilPolled(db: Tidemark): Promise<void> {
@@ -8,7 +9,7 @@ export async function untilPolled(db: Tidemark): Promise<void> {
     const after = Math.max(since, performance.now())
     const isPolled = async () => {
       await db.wake()
-      return db.partsForAdapter().core.cluster.nodes.every(({ reachable, observedAt }) => !reachable || observedAt > after)
+      return partsOf(db).core.cluster.nodes.every(({ reachable, observedAt }) => !reachable || observedAt > after)
     }
     await until(isPolled, 'every server was polled again')
   }

@@ -1,4 +1,5 @@
 /** What all three adapters do alike: closing, reopening, credentials and setup hooks. */
+
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
@@ -8,6 +9,7 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { type Clock, systemClock, type Timer } from '../../src/core/support/clock.js'
 import type { AttachOptions } from '../../src/orm/attach/contract/options.js'
 import { createWorkspace } from '../../src/testing/workspace.js'
+import { partsOf } from '../support/inside.js'
 import { tcpProxy } from '../support/tcp-proxy.js'
 import { ADAPTERS, type Login, type OrmConfig } from './adapters.js'
 import { describeEachEngine, expectOnReplica, inSession, newId, REPLICA, type Servers, WHERE } from './servers.js'
@@ -204,15 +206,15 @@ function testAdapters(servers: Servers): void {
       test('calls of initialize() that overlap open the database once', async () => {
         const { orm, db } = await attached()
         await orm.close()
-        const { core: closed } = db.partsForAdapter()
+        const { core: closed } = partsOf(db)
 
         // Requests that each find `isInitialized` false arrive while the first one waits for the servers.
         const first = orm.reopen()
-        while (db.partsForAdapter().core === closed) await setImmediate()
-        const { core: opened } = db.partsForAdapter()
+        while (partsOf(db).core === closed) await setImmediate()
+        const { core: opened } = partsOf(db)
         await Promise.all([first, orm.reopen(), orm.reopen()])
 
-        expect(db.partsForAdapter().core === opened).toBe(true)
+        expect(partsOf(db).core === opened).toBe(true)
         await expectOnReplica(db, () => orm.query(WHERE))
       })
     }
@@ -231,7 +233,7 @@ function testAdapters(servers: Servers): void {
       await expectOnReplica(db, () => orm.query(WHO), { who: 'bob' })
       await expect.poll(() => orm.query(WHO)).toEqual([{ node: 'primary', who: 'bob' }])
       expect(await connectionsOf('ada')).toEqual([])
-      await expect.poll(() => db.partsForAdapter().core.nodes.filter(({ node }) => node.limitation)).toHaveLength(0)
+      await expect.poll(() => partsOf(db).core.nodes.filter(({ node }) => node.limitation)).toHaveLength(0)
     })
 
     if (isPostgres) {

@@ -1,4 +1,5 @@
 /** A client with a bearer token, who has written nothing, reads through the read pool while the primary does not answer. */
+
 import pg from 'pg'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { tidemark as onMysql } from '../../src/engines/mysql/index.js'
@@ -7,6 +8,7 @@ import { describeEachEngine, expectOnReplica, newId, type Servers, WHERE } from 
 import { DRIVERS } from '../rules/table/drivers.js'
 import { DEFAULT_POLL_TIMEOUT, until } from '../support/database.js'
 import { settled } from '../support/failover.js'
+import { partsOf } from '../support/inside.js'
 import { BEYOND_PATIENCE_MS, PATIENCE_MS } from '../support/patience.js'
 import { CHEAP_LOGINS, pgBouncerMissing, startPgBouncer } from '../support/pgbouncer.js'
 
@@ -39,7 +41,7 @@ async function open(servers: Servers, { primary = servers.cluster.url('primary')
 }
 
 function untilMissed(db: Tidemark, polls: number): Promise<void> {
-  const { cluster } = db.partsForAdapter().core
+  const { cluster } = partsOf(db).core
   return until(() => cluster.primary.unanswered >= polls, `the primary has missed ${polls} polls`)
 }
 

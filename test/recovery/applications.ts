@@ -1,4 +1,5 @@
 /** The applications that share the provider's cluster. Each has its own Tidemark, configured as the manual advises. */
+
 import { randomUUID } from 'node:crypto'
 import { createPool } from 'mysql2'
 import pg from 'pg'
@@ -11,6 +12,7 @@ import { DRIVERS, type Row } from '../rules/table/drivers.js'
 import type { Engine } from '../rules/table/servers.js'
 import { Site } from '../rules/table/site.js'
 import { SECRET } from '../support/database.js'
+import { partsOf } from '../support/inside.js'
 import { CHEAP_LOGINS, startPgBouncer } from '../support/pgbouncer.js'
 import { MONITOR, type Provider, type Route } from './provider.js'
 
@@ -220,5 +222,5 @@ function pgPool(connectionString: string): pg.Pool {
 }
 
 function checkedOutOf(db: Tidemark): number {
-  return db.core.cluster.nodes.reduce((sum, node) => sum + node.connectionsFor()! - node.freeConnections()!, 0)
+  return partsOf(db).core.cluster.nodes.reduce((sum, node) => sum + node.connectionsFor()! - node.freeConnections()!, 0)
 }

@@ -1,5 +1,6 @@
 import { expect, onTestFinished, test } from 'vitest'
 import { portOf } from '../support/database.js'
+import { partsOf } from '../support/inside.js'
 import { tcpProxy } from '../support/tcp-proxy.js'
 import { APPLICATIONS } from './table/applications.js'
 import { DRIVERS } from './table/drivers.js'
@@ -31,7 +32,7 @@ describeRule('after a promotion, writes return to the declared primary’s addre
     }
     const { db, close } = await APPLICATIONS.library({ servers, options, login: undefined, ormOptions: {} })
     onTestFinished(async () => void (await close()))
-    const addressInUse = () => db.core.cluster.primary?.id
+    const addressInUse = () => partsOf(db).core.cluster.primary?.id
 
     await cluster.stop('primary')
     await cluster.promote(REPLICA)

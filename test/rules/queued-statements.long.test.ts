@@ -1,4 +1,5 @@
 import { expect, onTestFinished, test } from 'vitest'
+import { partsOf } from '../support/inside.js'
 import { until } from '../support/until.js'
 import { APPLICATIONS } from './table/applications.js'
 import { DRIVERS } from './table/drivers.js'
@@ -29,7 +30,7 @@ async function checkOut(servers: Servers, limits = {}) {
 
   /** The primary's pool is full until `first` has failed. Only then is its timeout short, so a busy machine fails nothing else. */
   async function expectAllToFail(first: () => Promise<unknown>, ...others: readonly (() => Promise<unknown>)[]) {
-    const primary = db.core.executor.targetOf(db.core.cluster.primary!)
+    const primary = partsOf(db).core.executor.targetOf(partsOf(db).core.cluster.primary!)
     const limits = engine === 'mysql' ? Reflect.get(primary, 'options') : primary.pool.options
     const lease = await primary.acquired()
     Object.assign(limits, engine === 'mysql' ? { waitForConnections: false } : { connectionTimeoutMillis: 50 })
@@ -107,7 +108,7 @@ describeRule('statements fail with the one before them that got no connection', 
 
     // A single read that keeps the replica's only connection.
     const endRead = await new Promise<() => void>(onSent => {
-      void db.core.executor.read('eventual', { on: 'replica' }, async lease => {
+      void partsOf(db).core.executor.read('eventual', { on: 'replica' }, async lease => {
         await new Promise<void>(onSent)
         lease.release()
         return { result: undefined }

@@ -1,4 +1,5 @@
 /** An environment that defeats Tidemark gets one line with the remedy, and a healthy one gets none. */
+
 import { execFile } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
@@ -16,6 +17,7 @@ import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { freePort } from '../../../src/testing/network/free-port.js'
 import { compiledTree } from '../../support/compiled-tree.js'
 import { warm, withPort } from '../../support/database.js'
+import { partsOf } from '../../support/inside.js'
 import { CREATE_APP, onClient, PATIENT } from '../../support/objects-page.js'
 import { BEYOND_PATIENCE_MS, PATIENCE_MS } from '../../support/patience.js'
 import { pgBouncerMissing, startPgBouncer } from '../../support/pgbouncer.js'
@@ -72,7 +74,7 @@ test.for(['direct', 'behind PgBouncer'])(
     await warm(db, 'SELECT * FROM photos')
 
     // The startup probes are ahead in this queue.
-    for (const node of db.partsForAdapter().core.nodes) await node.queryBehindMonitor('SELECT 1')
+    for (const node of partsOf(db).core.nodes) await node.queryBehindMonitor('SELECT 1')
     const findings = await statusFindings(urls, [db])
     expect(await serverErrors()).toEqual(errors)
 

@@ -1,12 +1,14 @@
 /** Transactions, session state and errors behind a real PgBouncer, in both of its modes. */
+
 import { Socket } from 'node:net'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { systemClock } from '../../../src/core/support/clock.js'
 import { probePoolMode } from '../../../src/engines/postgres/connections/identify/pool-mode.js'
-import type { Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.js'
+import type { TidemarkConfig } from '../../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { openWaiting, portOf, until } from '../../support/database.js'
+import { partsOf } from '../../support/inside.js'
 import { pgBouncerMissing, pgBouncerTracksStatements, type Settings, startPgBouncer } from '../../support/pgbouncer.js'
 
 if (pgBouncerMissing !== undefined) console.warn(`test/postgres/poolers/pooler-state.long.test.ts: ${pgBouncerMissing}`)
@@ -229,7 +231,7 @@ describe.skipIf(pgBouncerMissing)('behind PgBouncer', () => {
       pollTimeoutMs: 100,
       idleAfterMs: 600_000,
     })
-    const core: Tidemark['core'] = Reflect.get(db, 'core')
+    const core = partsOf(db).core
     const node = core.cluster.nodes[0]!
 
     await pooler.command('PAUSE')

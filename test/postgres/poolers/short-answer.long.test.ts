@@ -1,4 +1,5 @@
 /** Behind PgBouncer, a known primary gets short position queries. They still notice another server in its place. */
+
 import { execFileSync } from 'node:child_process'
 import { renameSync, rmSync } from 'node:fs'
 import pg from 'pg'
@@ -7,6 +8,7 @@ import type { PostgresSession, Tidemark, TidemarkConfig } from '../../../src/eng
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { openWaiting, portOf, until, withPort } from '../../support/database.js'
 import { settled } from '../../support/failover.js'
+import { partsOf } from '../../support/inside.js'
 import { lock, untilBlocked } from '../../support/locks.js'
 import { pgBouncerMissing, type Settings, startPgBouncer } from '../../support/pgbouncer.js'
 import { tcpProxy } from '../../support/tcp-proxy.js'
@@ -61,7 +63,7 @@ class Author {
   }
 
   get incarnation(): string | undefined {
-    const core: Tidemark['core'] = Reflect.get(this.#db, 'core')
+    const core = partsOf(this.#db).core
     return core.cluster.nodes[0]!.incarnation
   }
 
