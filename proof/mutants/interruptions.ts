@@ -28,7 +28,7 @@ export const INTERRUPTION_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/engines/postgres/pool/held-connection.ts', [
     ['lost-abort-forgotten', ' || this.#isAbortLost', '', cancelled("aborts it although the replica's connection is gone")],
   ]),
-  ...mutantsOf('src/core/failover/duplicate-nodes.ts', [['slow-address-left', ' || declared.isOnlySlow', '', SLOW]]),
+  ...mutantsOf('src/core/failover/duplicate-nodes.ts', [['slow-address-left', ' || declared.health.isOnlySlow', '', SLOW]]),
   ...mutantsOf('src/core/execution/slow-address.ts', [
     ['slow-address-not-checked', '!this.#isChecking', 'false', SLOW],
     ['dead-address-kept', ': DEAD_AFTER_POLLS)', ': Infinity)', address('an address that answers nothing is left')],

@@ -9,12 +9,12 @@ export const POLL_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/core/failover/standing-choice.ts', [
     ['choice-outlasts-role', 'role !== node.role || ', '', newFact('role')],
     ['choice-outlasts-restart', 'incarnation !== node.incarnation || ', '', newFact('incarnation')],
-    ['choice-outlasts-timeline', ' && lineageOf(system, epoch) === node.lineage', '', newFact('timeline')],
-    ['choice-outlasts-record', ' || record > (node.record ?? 0)', '', newFact('record')],
-    ['choice-outlasts-decision', 'decided !== node.decided || ', '', newFact('decision')],
+    ['choice-outlasts-timeline', ' && lineageOf(system, epoch) === node.position.lineage', '', newFact('timeline')],
+    ['choice-outlasts-record', ' || record > (node.position.record ?? 0)', '', newFact('record')],
+    ['choice-outlasts-decision', 'decided !== node.position.decided || ', '', newFact('decision')],
     [
       'choice-ignores-times',
-      ' || node.decided !== claim.decided',
+      ' || node.position.decided !== claim.decided',
       '',
       choice("the primary's unchanged answer proves that it lacks a standby's decision"),
     ],

@@ -38,7 +38,7 @@ export const REQUEST_MUTANTS: readonly SourceMutant[] = [
     ],
     [
       'request-forgets-lag',
-      'Math.max(bookmark.lagMs, replica.lagMs)',
+      'Math.max(bookmark.lagMs, replica.replay.lagMs)',
       '0',
       busyPage('an estimate of the lag that drops does not make the wait too short'),
     ],

@@ -68,7 +68,7 @@ export class Shop {
 
   /** How many polls in a row the primary has left unanswered. `undefined` for the plain pools. */
   get missedPolls(): number | undefined {
-    return (this.pools.db as TidemarkImpl | undefined)?.partsForAdapter().core.cluster.primary?.unanswered
+    return (this.pools.db as TidemarkImpl | undefined)?.partsForAdapter().core.cluster.primary?.health.unanswered
   }
 
   /** A client that keeps cookies. */

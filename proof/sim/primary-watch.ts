@@ -17,15 +17,15 @@ const OBJECTIONS: Record<Rule, (change: Change) => string | false> = {
   authority: ({ cluster, claim }) => cluster.appointed !== claim.node && 'the authority has not named it',
   start: ({ cluster: { nodes }, claim, decided }) => {
     if (decided > 0 || isFollowed(claim, nodes)) return false
-    const others = nodes.filter(node => node.reachable && !node.balanced && node !== claim.node)
+    const others = nodes.filter(node => node.health.reachable && !node.balanced && node !== claim.node)
     if (others.some(({ role }) => role === 'primary')) return 'it is one of several primaries, and no standby follows it'
     return (
-      others.some(({ usable, record = 0 }) => usable && Math.floor(record) > claim.timelineId) &&
+      others.some(({ usable, position }) => usable && Math.floor(position.record ?? 0) > claim.timelineId) &&
       'a standby knows a later timeline'
     )
   },
   decision: ({ cluster: { nodes }, claim, decided, previous }) => {
-    const newest = Math.max(decided, ...nodes.filter(node => follows(node, claim)).map(node => node.decided))
+    const newest = Math.max(decided, ...nodes.filter(node => follows(node, claim)).map(node => node.position.decided))
     return (newest === 0 || newest < previous!.decided) && 'no newer decision names it'
   },
   followed: ({ cluster, claim }) => !isFollowed(claim, cluster.nodes) && 'no standby follows it',
@@ -33,7 +33,7 @@ const OBJECTIONS: Record<Rule, (change: Change) => string | false> = {
     const { node, timelineId, restartedAt } = previous!
     if (claim.isStray) return 'it is a stray'
     if (claim.timelineId < Math.floor(timelineId)) return `its timeline is older than that of ${node.id}`
-    return node.reachable && restartedAt <= (claim.standbyUntil ?? claim.since) && `${node.id} answers`
+    return node.health.reachable && restartedAt <= (claim.standbyUntil ?? claim.since) && `${node.id} answers`
   },
   restart: () => 'that rule only keeps a primary',
   incumbent: () => 'that rule only keeps a primary',
@@ -62,6 +62,7 @@ function isFollowed(claim: Claim, nodes: readonly Node[]): boolean {
   return nodes.some(node => follows(node, claim))
 }
 
-function follows({ role, executed, lineage }: Node, claim: Claim): boolean {
+function follows({ role, position }: Node, claim: Claim): boolean {
+  const { executed, lineage } = position
   return role === 'replica' && (executed === undefined ? lineage : executed.source) === claim.lineage
 }

@@ -71,10 +71,11 @@ export class ReusedNumbers {
     const look = () => {
       const { lineage, primary, nodes } = cluster
       if (lineage !== undefined && primary !== undefined && !witness.timelines.has(lineage)) {
-        const before = [...answers].filter(([, { at }]) => at <= primary.observedAt)
+        const before = [...answers].filter(([, { at }]) => at <= primary.health.observedAt)
         witness.timelines.set(lineage, new Map(before.map(([incarnation, { executed }]) => [incarnation, executed])))
       }
-      for (const { incarnation, executed } of nodes) {
+      for (const { incarnation, position } of nodes) {
+        const { executed } = position
         if (executed && answers.get(incarnation!)?.executed !== executed) answers.set(incarnation!, { executed, at: clock.now() })
       }
     }

@@ -178,16 +178,17 @@ export class RouterProcess {
     // With a region, a pin waits only for the replicas in that region. This check does not support that.
     if (this.plan.region !== undefined) return undefined
     const usable = nodes.filter(({ usable, role, balanced }) => usable && role === 'replica' && !balanced)
-    const lacking = usable.filter(node => !node.hasApplied(entry.lineage, entry.offset))
+    const lacking = usable.filter(node => !node.position.hasApplied(entry.lineage, entry.offset))
     return {
-      who: usable.map(({ id, incarnation, lineage }) => `${id} ${incarnation} ${lineage}`).join(),
+      who: usable.map(({ id, incarnation, position }) => `${id} ${incarnation} ${position.lineage}`).join(),
       lacking: lacking.map(({ id }) => id),
     }
   }
 
   /** Whether the router sees this server in that history, and a standby that follows it. */
   knows({ id, lineage }: Newest): boolean {
-    const there = this.running?.db.core.cluster.nodes.filter(node => node.reachable && node.lineage === lineage) ?? []
+    const there =
+      this.running?.db.core.cluster.nodes.filter(node => node.health.reachable && node.position.lineage === lineage) ?? []
     // The id must match too, since another server may write a history with the same number.
     return there.some(node => node.id === id) && there.some(node => node.role === 'replica')
   }
@@ -195,7 +196,7 @@ export class RouterProcess {
   /** Whether the router considers the server reachable, but has not asked it since `since` on the router's clock. */
   overlooks({ id }: Newest, since: number): boolean {
     const node = this.running?.db.core.cluster.nodes.find(node => node.id === id)
-    return node?.reachable === true && node.observedAt < since
+    return node?.health.reachable === true && node.health.observedAt < since
   }
 
   /** Records the highest number of waiting reads. */
@@ -210,7 +211,7 @@ export class RouterProcess {
     const waiting = this.running?.db.core.executor.context.router.waitingRoom.size ?? 0
     const held = this.running?.db.core.executor.failover.size ?? 0
     return [
-      ...nodes.filter(({ inFlight }) => inFlight !== 0).map(({ id, inFlight }) => `${inFlight} statements on ${id}`),
+      ...nodes.filter(({ load }) => load.inFlight !== 0).map(({ id, load }) => `${load.inFlight} statements on ${id}`),
       ...(waiting === 0 ? [] : [`${waiting} reads that wait`]),
       ...(held === 0 ? [] : [`${held} requests that wait for a primary`]),
     ]

@@ -344,7 +344,7 @@ test('without any lag the run proves nothing: exit code 2', LONG, async () => {
 test('a fence that is broken is reported as violations, in words, and by the exit code', LONG, async () => {
   const broken = await CompiledCli.copy()
   onTestFinished(() => broken.remove())
-  broken.patch('core/node/node.js', 'this.applied >= offset', 'true')
+  broken.patch('core/node/node-position.js', 'this.applied >= offset', 'true')
 
   // The lag that verify injects comes and goes, and on a busy machine a path's few reads can all miss it.
   await using cluster = await startCluster({ replicas: 1 })

@@ -37,7 +37,7 @@ test.each(['commit-wait', 'read-your-writes'] as const)(
   async guarantee => {
     const { db, read } = await opened({ guarantee, commitWaitMs: 10_000 })
     const internalQueries = vi.spyOn(db.core.nodes[0]!, 'latest')
-    for (const node of db.core.cluster.nodes) node.latencyMs = 1
+    for (const node of db.core.cluster.nodes) Object.assign(node.health, { latencyMs: 1 })
     const served = []
     for (const session of [db.session(), db.session()]) {
       const nodes = new Set()

@@ -223,7 +223,7 @@ describe('after a late poll', () => {
     const primary = db.core.cluster.node('a')
     vi.spyOn(db.core.executor.targetOf(primary), 'probe').mockRejectedValue(new Error('did not answer in time'))
     await pass(1_000)
-    expect(primary.reachable).toBe(false)
+    expect(primary.health.reachable).toBe(false)
     return world
   }
 

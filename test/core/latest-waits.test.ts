@@ -91,7 +91,7 @@ test('reads without a session may use all of the primary’s slots, and a sessio
 
   const jobs = Promise.all(Array.from({ length: 90 }, () => db.readLatest(['k'])))
   await pass(100)
-  expect(db.core.cluster.primary?.inFlight).toBe(9)
+  expect(db.core.cluster.primary?.load.inFlight).toBe(9)
   expect(await timeOf(world, 1, () => db.session().read(['k']))).toBeLessThan(70)
   await during(() => jobs)
 })

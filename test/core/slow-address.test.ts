@@ -51,7 +51,7 @@ test('a slow address stays in use, although the application sends nothing', asyn
   gateway.extraMs = 1_300
 
   expect(await addressesWithin(60_000)).toEqual(['writer'])
-  expect(db.core.cluster.primary?.unanswered).toBeGreaterThan(20)
+  expect(db.core.cluster.primary?.health.unanswered).toBeGreaterThan(20)
 })
 
 test('an address that breaks its connections is left after three polls', async () => {

@@ -57,7 +57,9 @@ async function openBehindGateway(cluster: Cluster, open: typeof postgres | typeo
     gateway.follow(cluster.url('replica-1'))
     await until(() => known.primary === declared && declared.usable && other.twinOf === declared, 'the gateway has followed')
 
-    const left = new Promise<number>(resolve => known.onChange(() => known.primary === other && resolve(declared.unanswered)))
+    const left = new Promise<number>(resolve =>
+      known.onChange(() => known.primary === other && resolve(declared.health.unanswered)),
+    )
     gateway.freeze()
     fault()
     const missedPolls = await left
@@ -116,7 +118,10 @@ async function openBehindPooler(cluster: Cluster, replicaUrl: string) {
     await until(() => known.primary === declared && declared.usable && other.twinOf === declared, 'the pooler has followed')
 
     link.deaf = true
-    await until(() => known.primary === other || (declared.unanswered > 9 && declared.isOnlySlow), 'the polls have decided')
+    await until(
+      () => known.primary === other || (declared.health.unanswered > 9 && declared.health.isOnlySlow),
+      'the polls have decided',
+    )
     return known.primary === other ? 'replica' : 'pooler'
   }
   return { db, addressAfterSilence }

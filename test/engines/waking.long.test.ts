@@ -46,7 +46,7 @@ async function expectEarlyConnection(cluster: Cluster, db: Tidemark, event: stri
     await until(() => logins === 1, 'the pool has connected')
     // These round trips outlast the check of that connection.
     for (let i = 0; i < 30; i++) expect(await cluster.query('primary', 'SELECT id FROM notes')).toHaveLength(1)
-    expect(primary.node.observedAt).toBeLessThan(restedAt)
+    expect(primary.node.health.observedAt).toBeLessThan(restedAt)
   } finally {
     await cluster.thaw('replica-1')
     await write

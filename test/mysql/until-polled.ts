@@ -9,7 +9,7 @@ export async function untilPolled(db: Tidemark): Promise<void> {
     const after = Math.max(since, performance.now())
     const isPolled = async () => {
       await db.wake()
-      return partsOf(db).core.cluster.nodes.every(({ reachable, observedAt }) => !reachable || observedAt > after)
+      return partsOf(db).core.cluster.nodes.every(({ health }) => !health.reachable || health.observedAt > after)
     }
     await until(isPolled, 'every server was polled again')
   }

@@ -233,7 +233,7 @@ function testAdapters(servers: Servers): void {
       await expectOnReplica(db, () => orm.query(WHO), { who: 'bob' })
       await expect.poll(() => orm.query(WHO)).toEqual([{ node: 'primary', who: 'bob' }])
       expect(await connectionsOf('ada')).toEqual([])
-      await expect.poll(() => partsOf(db).core.nodes.filter(({ node }) => node.limitation)).toHaveLength(0)
+      await expect.poll(() => partsOf(db).core.nodes.filter(({ node }) => node.health.limitation)).toHaveLength(0)
     })
 
     if (isPostgres) {

@@ -42,7 +42,7 @@ async function open(servers: Servers, { primary = servers.cluster.url('primary')
 
 function untilMissed(db: Tidemark, polls: number): Promise<void> {
   const { cluster } = partsOf(db).core
-  return until(() => cluster.primary.unanswered >= polls, `the primary has missed ${polls} polls`)
+  return until(() => cluster.primary.health.unanswered >= polls, `the primary has missed ${polls} polls`)
 }
 
 describeEachEngine('the read pool without an answer from the primary', servers => {

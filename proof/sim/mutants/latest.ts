@@ -45,9 +45,9 @@ export const LATEST_MUTANTS: readonly Mutant[] = [
         file: QUERIES,
         find: 'const { primary } = cluster;',
         replace:
-          "const primary = this.asked = this.asked?.reachable && this.asked.role === 'primary' ? this.asked : cluster.primary;",
+          "const primary = this.asked = this.asked?.health.reachable && this.asked.role === 'primary' ? this.asked : cluster.primary;",
       },
-      { file: QUERIES, find: 'primary?.usable !== true', replace: 'primary?.reachable !== true' },
+      { file: QUERIES, find: 'primary?.usable !== true', replace: 'primary?.health.reachable !== true' },
       { file: QUERIES, find: 'writesOf(seen)', replace: 'writesOf(seen) && cluster.lineage' },
       { file: QUERIES, find: 'cluster.positionOf(seen)', replace: 'lineage && Position.at(lineage, seen.applied)' },
       { file: QUERIES, find: 'primary !== cluster.primary || lineage !== cluster.lineage', replace: 'false' },

@@ -31,7 +31,7 @@ export const POSITION_MUTANTS: readonly Mutant[] = [
     breaks: 'offsets of different timelines are compared as numbers',
     edits: [
       {
-        file: 'src/core/node/node.js',
+        file: 'src/core/node/node-position.js',
         find: 'return this.lineage === timeline && ',
         replace: 'return ',
       },
@@ -50,7 +50,7 @@ export const POSITION_MUTANTS: readonly Mutant[] = [
     breaks: 'a node without a known position counts as caught up',
     edits: [
       {
-        file: 'src/core/node/node.js',
+        file: 'src/core/node/node-position.js',
         find: 'return this.lineage === timeline && ',
         replace: 'return this.lineage === undefined || this.lineage === timeline && ',
       },

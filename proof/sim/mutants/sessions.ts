@@ -147,7 +147,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     breaks: 'a session in doubt is settled by an old position of the primary, from before the session began',
     edits: [
       { file: 'src/core/execution/settle-by-primary.js', find: 'monitor.poll(primary)', replace: 'Promise.resolve()' },
-      { file: 'src/core/execution/settle-by-primary.js', find: 'primary.locatedAt >= since', replace: 'true' },
+      { file: 'src/core/execution/settle-by-primary.js', find: 'primary.position.locatedAt >= since', replace: 'true' },
     ],
   },
   {

@@ -41,7 +41,7 @@ export const SUCCESSION_MUTANTS: readonly Mutant[] = [
     breaks: 'an old primary is used, although a standby knows a newer one',
     edits: [
       { file: 'src/core/failover/claim.js', find: '&& provesOutdated(each, claim)', replace: '&& false' },
-      { file: FILE, find: 'claim.decided >= witness.decided', replace: 'true' },
+      { file: FILE, find: 'claim.decided >= witness.position.decided', replace: 'true' },
     ],
     focus: { faults: ['failover', 'router-restart'], world: { model: undefined } },
   },

@@ -173,7 +173,7 @@ export class AuthorityFollower {
 
   #notice(node: Node): void {
     if (!this.#context.cluster.nodes.includes(node)) this.#leave(node)
-    const writes = node.reachable && node.role === 'primary' && node.twinOf === undefined ? node.incarnation : undefined
+    const writes = node.health.reachable && node.role === 'primary' && node.twinOf === undefined ? node.incarnation : undefined
     if (writes === this.#writers.get(node)) return
     this.#writers.set(node, writes)
     this.#pauseMs = SHORTEST_PAUSE_MS
@@ -285,7 +285,7 @@ export class AuthorityFollower {
     const find = () => {
       const named = cluster.nodes.filter(node => !node.balanced && chosen.isAt(node))
       const used = named.filter(({ twinOf }) => twinOf === undefined)
-      return used.find(({ reachable }) => reachable) ?? used[0] ?? named[0]
+      return used.find(({ health }) => health.reachable) ?? used[0] ?? named[0]
     }
 
     const internalQuery = this.#signal

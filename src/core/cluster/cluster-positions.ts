@@ -10,7 +10,6 @@ import type { Progress } from '../node/backlog.js'
 import { LAG_DEFAULTS } from '../node/lag-limits.js'
 import type { Node } from '../node/node.js'
 import { NodeList } from '../node/node-list.js'
-import { replayMs } from '../node/replay-lag.js'
 import { incarnationPart } from '../position/executed.js'
 import type { Ancestor, Ancestry, Verdict } from '../position/failover-verdict.js'
 import { Position, type PositionEntry } from '../position/position.js'
@@ -46,8 +45,8 @@ export class ClusterPositions extends NodeList {
 
   /** @internal Records an LSN whose timeline was proven only after the answer, unless the standby has changed meanwhile. */
   standbyAt(node: Node, incarnation: string, timeline: string, applied: bigint): void {
-    const isUnchanged = node.role === 'replica' && node.incarnation === incarnation && node.lineage === timeline
-    if (isUnchanged && !node.hasApplied(timeline, applied)) node.applied = applied
+    const isUnchanged = node.role === 'replica' && node.incarnation === incarnation
+    if (isUnchanged) node.position.advance(timeline, applied)
   }
 
   /** Whether the current primary writes this timeline. With GTIDs, it may write several. */
@@ -66,7 +65,8 @@ export class ClusterPositions extends NodeList {
   }
 
   /** How far `node` is proven to have applied the timelines that the primary writes, or an older timeline. */
-  appliedOn({ lineage, applied, executed, origins }: Node): Position | undefined {
+  appliedOn(node: Node): Position | undefined {
+    const { lineage, applied, executed, origins } = node.position
     if (executed !== undefined)
       return origins !== undefined && origins === this.term?.uuids ? this.numbering!.appliedBy(executed) : undefined
     return lineage === undefined || applied === undefined ? undefined : Position.at(lineage, applied)
@@ -112,8 +112,9 @@ export class ClusterPositions extends NodeList {
    */
   stalenessMs(node: Node, now: number): number | undefined {
     if (node === this.primary) return 0
-    if (node.applied === undefined || node.lineage === undefined || node.lineage !== this.lineage) return undefined
-    const at = this.term ? this.numbering!.freshAt(node.executed!) : this.log.lastTimeAtOrBefore(node.applied)
+    if (node.position.applied === undefined || node.position.lineage === undefined || node.position.lineage !== this.lineage)
+      return undefined
+    const at = this.term ? this.numbering!.freshAt(node.position.executed!) : this.log.lastTimeAtOrBefore(node.position.applied)
     return at === undefined ? undefined : now - at
   }
 
@@ -128,10 +129,10 @@ export class ClusterPositions extends NodeList {
         ...[{ lineage, offset }, ...others.entries].map(each => this.expectedWaitMs(node, each.lineage, each.offset, now)),
       )
     }
-    if (node.hasApplied(lineage, offset)) return 0
-    const applied = node.lineage === lineage ? node.applied : this.appliedOn(node)?.offsetIn(lineage)
+    if (node.position.hasApplied(lineage, offset)) return 0
+    const applied = node.position.lineage === lineage ? node.position.applied : this.appliedOn(node)?.offsetIn(lineage)
     if (applied === undefined) return Number.POSITIVE_INFINITY
-    return replayMs(node, this.#logOf(lineage) ?? this.log, applied, offset, now)
+    return node.replay.estimateMs(this.#logOf(lineage) ?? this.log, applied, offset, now)
   }
 
   /** The primary's position, as far as is known. */
@@ -147,18 +148,20 @@ export class ClusterPositions extends NodeList {
    */
   get polledPosition(): Position | undefined {
     const { primary, lineage } = this
-    if (primary?.usable !== true || lineage === undefined || primary.lineage !== lineage) return undefined
-    if (primary.applied === undefined) return undefined
+    if (primary?.usable !== true || lineage === undefined || primary.position.lineage !== lineage) return undefined
+    if (primary.position.applied === undefined) return undefined
 
-    const snapshot = primary.executed && this.numbering?.term?.last
-    return snapshot ? this.positionOf(snapshot) : Position.at(lineage, primary.applied)
+    const snapshot = primary.position.executed && this.numbering?.term?.last
+    return snapshot ? this.positionOf(snapshot) : Position.at(lineage, primary.position.applied)
   }
 
   /** Whether the replica `node` has not yet applied everything up to the newest known position of the primary. */
   isBehind(node: Node): boolean {
     if (this.term !== undefined) return node.role === 'replica' && this.appliedOn(node)?.includes(this.reached) !== true
     const { newest } = this.log
-    return node.role === 'replica' && newest !== undefined && (node.applied === undefined || node.applied < newest)
+    return (
+      node.role === 'replica' && newest !== undefined && (node.position.applied === undefined || node.position.applied < newest)
+    )
   }
 
   /** @internal How far the server that gave this answer has applied the primary's logs. `undefined`: that cannot be told. */

@@ -9,16 +9,16 @@ describe('rule 1: positions within one incarnation of a node', () => {
   test('a node that has not answered yet has no proven position', () => {
     const node = newCluster().node('r1')
     expect(node.usable).toBe(false)
-    expect(node.hasApplied(T1, 0n)).toBe(false)
+    expect(node.position.hasApplied(T1, 0n)).toBe(false)
     expect(node.problem?.reason).toBe('has not responded yet')
   })
 
   test('an applied position counts in its own history only', () => {
     const node = clusterAt(100, 50).node('r1')
-    expect(node.hasApplied(T1, 50n)).toBe(true)
-    expect(node.hasApplied(T1, 51n)).toBe(false)
-    expect(node.hasApplied(T2, 1n)).toBe(false)
-    expect(node.hasApplied(`8/1`, 1n)).toBe(false)
+    expect(node.position.hasApplied(T1, 50n)).toBe(true)
+    expect(node.position.hasApplied(T1, 51n)).toBe(false)
+    expect(node.position.hasApplied(T2, 1n)).toBe(false)
+    expect(node.position.hasApplied(`8/1`, 1n)).toBe(false)
   })
 
   test('within one incarnation a position never goes back, whatever the order of the answers', () => {
@@ -40,8 +40,8 @@ describe('rule 1: positions within one incarnation of a node', () => {
             newest = sentAt
             if (epoch !== undefined && applied !== undefined && applied > proven) proven = applied
           }
-          expect(node.applied).toBe(proven)
-          expect(node.lineage).toBe(T1)
+          expect(node.position.applied).toBe(proven)
+          expect(node.position.lineage).toBe(T1)
         }
       }),
     )
@@ -51,8 +51,8 @@ describe('rule 1: positions within one incarnation of a node', () => {
     const cluster = clusterAt(100, 80)
     const node = cluster.node('r1')
     cluster.observe(node, answer('replica', 30, 10, { incarnation: 'life 2' }))
-    expect(node.applied).toBe(30n)
-    expect(node.hasApplied(T1, 80n)).toBe(false)
+    expect(node.position.applied).toBe(30n)
+    expect(node.position.hasApplied(T1, 80n)).toBe(false)
   })
 
   test.each<[string, Partial<Observation>]>([
@@ -62,24 +62,24 @@ describe('rule 1: positions within one incarnation of a node', () => {
     const cluster = clusterAt(100, 80)
     const node = cluster.node('r1')
     cluster.observe(node, answer('replica', 90, 10, { incarnation: 'life 2', ...unknown }))
-    expect(node.applied).toBeUndefined()
-    expect(node.lineage).toBeUndefined()
-    expect(node.hasApplied(T1, 0n)).toBe(false)
+    expect(node.position.applied).toBeUndefined()
+    expect(node.position.lineage).toBeUndefined()
+    expect(node.position.hasApplied(T1, 0n)).toBe(false)
   })
 
   test('a change of role starts a new incarnation', () => {
     const cluster = clusterAt(100, 80)
     const node = cluster.node('p')
     cluster.observe(node, answer('replica', undefined, 10))
-    expect(node.hasApplied(T1, 100n)).toBe(false)
+    expect(node.position.hasApplied(T1, 100n)).toBe(false)
     expect(cluster.primary).toBeUndefined()
   })
 
   test('another history replaces the position, also with a smaller offset', () => {
     const cluster = clusterAt(100, 80)
     cluster.observe(cluster.node('r1'), answer('replica', 5, 10, { epoch: 2 }))
-    expect(cluster.node('r1').hasApplied(T2, 5n)).toBe(true)
-    expect(cluster.node('r1').hasApplied(T1, 1n)).toBe(false)
+    expect(cluster.node('r1').position.hasApplied(T2, 5n)).toBe(true)
+    expect(cluster.node('r1').position.hasApplied(T1, 1n)).toBe(false)
   })
 
   test('a late answer to an old query changes nothing', () => {
@@ -102,8 +102,8 @@ describe('rule 1: positions within one incarnation of a node', () => {
     cluster.observe(cluster.node('p'), answer('primary', 100, 0))
     for (const at of [1, 2]) cluster.observe(node, answer('replica', 100, at))
     expect(node.usable).toBe(true)
-    expect(node.applied).toBeUndefined()
-    expect(node.lineage).toBeUndefined()
+    expect(node.position.applied).toBeUndefined()
+    expect(node.position.lineage).toBeUndefined()
     expect(cluster.stalenessMs(node, 10)).toBeUndefined()
     expect(cluster.expectedWaitMs(node, T1, 1n, 10)).toBe(Number.POSITIVE_INFINITY)
   })
@@ -128,11 +128,11 @@ describe('losing nodes', () => {
     cluster.onChange(changed => changes.push(changed.usable))
     cluster.lose(node, { reason: 'cut' })
     expect(node.usable).toBe(false)
-    expect(node.reachable).toBe(false)
+    expect(node.health.reachable).toBe(false)
     expect(node.problem?.reason).toBe('cut')
     cluster.observe(node, answer('replica', 81, 10))
     expect(node.usable).toBe(true)
-    expect(node.reachable).toBe(true)
+    expect(node.health.reachable).toBe(true)
     expect(node.problem).toBeUndefined()
     expect(changes).toEqual([false, true])
   })
@@ -724,7 +724,7 @@ describe('rule 8: there is one primary', () => {
     promote(cluster, 'r1', answer('primary', 85, 10, { epoch: 2 }))
     cluster.observe(cluster.node('p'), answer('replica', 85, 20, { epoch: 2, incarnation: 'life 2' }))
     expect(cluster.node('p').usable).toBe(true)
-    expect(cluster.node('p').hasApplied(T2, 85n)).toBe(true)
+    expect(cluster.node('p').position.hasApplied(T2, 85n)).toBe(true)
     expect(cluster.primary?.id).toBe('r1')
   })
 
@@ -838,7 +838,7 @@ describe('staleness', () => {
           if (staleMs === undefined) continue
           checked++
           // Everything that the primary had then is shown by the replica now.
-          expect(offsetAt(now - staleMs) <= replica.applied!).toBe(true)
+          expect(offsetAt(now - staleMs) <= replica.position.applied!).toBe(true)
         }
       }),
       { numRuns: 500 },
@@ -876,7 +876,7 @@ describe('expected waits', () => {
   test('the time that has passed since the write is subtracted', () => {
     const cluster = clusterAt(100, 100)
     const replica = cluster.node('r1')
-    replica.lagMs = 400
+    Object.assign(replica.replay, { lagMs: 400 })
     cluster.primaryAt(T1, 200n, 1_000)
     expect([1_000, 1_100, 1_500].map(now => cluster.expectedWaitMs(replica, T1, 200n, now))).toEqual([400, 300, 0])
   })
@@ -896,7 +896,7 @@ describe('expected waits', () => {
   test('the wait for a paused replica grows, and is short again soon after it has resumed', () => {
     const cluster = clusterAt(0, 0)
     replicate(1_000, 10, 0, cluster)
-    const frozen = cluster.node('r1').applied!
+    const frozen = cluster.node('r1').position.applied!
     const waits: number[] = []
     for (let now = 1_010; now <= 3_000; now += 10) {
       cluster.observe(cluster.node('p'), answer('primary', Math.floor(now / 7) * 100, now))

@@ -38,7 +38,6 @@ import { GtidTracker } from '../gtid/gtid-tracker.js'
 import { isGtidSnapshot } from '../gtid/term.js'
 import type { Node, NodeConfig, NodeProblem } from '../node/node.js'
 import { differenceOf, type NodeView, type NodeViews } from '../node/node-view.js'
-import { learnLag } from '../node/replay-lag.js'
 import { Ancestry } from '../position/failover-verdict.js'
 import { isLater, lineageOf, type Observation, splitTimeline } from '../position/timeline.js'
 import { ClusterPositions } from './cluster-positions.js'
@@ -112,7 +111,7 @@ export class Cluster extends ClusterPositions {
    * listeners. Ignores an observation that is older than the previous one, or from a server that the address has left.
    */
   observe(node: Node, seen: Observation): void {
-    const isLate = seen.sentAt < node.observedAt
+    const isLate = seen.sentAt < node.health.observedAt
     // Behind a balanced address, a late answer may be the newest one of its server.
     if (isLate && node.balanced) this.noteServer(node, seen)
     // A node that has left the cluster may still answer an earlier position query.
@@ -121,8 +120,9 @@ export class Cluster extends ClusterPositions {
     if (isFromBeforePromotion(seen, this.#succession.claims.of(node))) return
 
     const standing = this.#standingClaim(node, seen)
-    const { observedAt: at, applied, lineage, incarnation, role } = node
-    const before: KnownBefore = { at, applied, lineage, incarnation, role }
+    const { health, incarnation, role } = node
+    const { applied, lineage } = node.position
+    const before: KnownBefore = { at: health.observedAt, applied, lineage, incarnation, role }
     this.#recordContact(node, seen)
     this.#recordSystem(node, seen)
 
@@ -134,8 +134,9 @@ export class Cluster extends ClusterPositions {
     if (standing === undefined) this.#choose()
     else this.#follow(standing)
 
-    const isSameLog = before.lineage === node.lineage && node.lineage === this.lineage
-    if (node.role === 'replica' && isSameIncarnation && isSameLog) learnLag(node, this.log, before, seen.sentAt)
+    const isSameLog = before.lineage === node.position.lineage && node.position.lineage === this.lineage
+    if (node.role === 'replica' && isSameIncarnation && isSameLog)
+      node.replay.learn(this.log, before, node.position.applied, seen.sentAt)
     this.noteServer(node, seen)
     this.changed(node)
   }
@@ -147,34 +148,22 @@ export class Cluster extends ClusterPositions {
   }
 
   #recordContact(node: Node, seen: Observation): void {
-    node.observedAt = seen.sentAt
-    if (seen.applied !== undefined || isGtidSnapshot(seen)) node.locatedAt = seen.sentAt
-    node.reachable = true
-    node.refusal = seen.refusal
-
-    if (seen.decided !== undefined) node.toldAt = seen.sentAt
-    node.decided = seen.decided ?? (node.incarnation === seen.incarnation ? node.decided : 0)
-    node.noteLatency(seen.receivedAt - seen.sentAt)
+    node.health.noteAnswer(seen)
+    if (seen.applied !== undefined || isGtidSnapshot(seen)) node.position.noteLocated(seen.sentAt)
+    node.position.noteDecision(seen, node.incarnation === seen.incarnation)
   }
 
   #recordSystem(node: Node, seen: Observation): void {
     if (this.#systemCheck.learn(node, seen)) this.#leaveSystem([node])
 
-    if (seen.system === this.system) {
-      node.unanswered = 0
-    } else {
-      // If another system answers at this address, the cluster's own server is silent.
-      node.unanswered++
-      // Decisions in another system say nothing about this one.
-      node.decided = 0
-    }
+    const isOwnSystem = seen.system === this.system
+    node.health.noteSystem(isOwnSystem)
+    if (!isOwnSystem) node.position.forgetDecision()
   }
 
   #recordIdentity(node: Node, seen: Observation, isSameIncarnation: boolean): void {
-    const earlierRecord = isSameIncarnation ? node.record : undefined
-    node.role = seen.role
-    node.record = Math.max(earlierRecord ?? 0, seen.record ?? 0, seen.epoch ?? 0)
-    node.noteIncarnation(seen)
+    node.noteIdentity(seen)
+    node.position.noteRecord(seen, isSameIncarnation)
     this.#resolveDuplicates(node, seen)
   }
 
@@ -184,11 +173,9 @@ export class Cluster extends ClusterPositions {
       this.numbering ??= new GtidTracker(this.nodes, this.log)
       this.numbering.observe(node, seen)
     } else {
-      node.executed = undefined
-      node.origins = undefined
-      node.notePosition(timeline, seen.applied, isSameIncarnation)
+      node.position.noteLsn(timeline, seen.applied, isSameIncarnation)
     }
-    if (seen.refusal !== undefined) node.lineage = timeline
+    if (seen.refusal !== undefined) node.position.noteTimelineOnly(timeline)
 
     // After a restore or a crash, the primary's WAL may end earlier than before.
     const isRestart = node === this.#lastPrimary && !isSameIncarnation && seen.role === 'primary' && timeline === this.lineage
@@ -239,8 +226,7 @@ export class Cluster extends ClusterPositions {
    */
   lose(node: Node, problem: NodeProblem, wasPolled = false): void {
     if (!this.nodes.includes(node)) return
-    node.reachable = false
-    if (wasPolled) node.unanswered++
+    node.health.noteUnreachable(wasPolled)
     this.setProblem(node, problem)
     this.#choose()
     this.changed(node)
@@ -310,16 +296,17 @@ export class Cluster extends ClusterPositions {
    * - Several servers accept writes, or none does, or a node knows a newer decision than the primary.
    * - Another process may have given the node's timeline a new number, because another timeline has the same one.
    */
-  needsDecisions({ lineage, observedAt, toldAt }: Node): boolean {
+  needsDecisions({ position, health }: Node): boolean {
+    const { lineage, toldAt } = position
     if (
       this.#succession.claims.all.length > 1 ||
       !this.writable ||
-      this.nodes.some(({ decided }) => decided > this.primary!.decided)
+      this.nodes.some(node => node.position.decided > this.primary!.position.decided)
     )
       return true
     const timelineId = lineage === undefined ? undefined : splitTimeline(lineage)?.timelineId
     const isOfOthers = this.lineage !== lineage && timelineId === Math.floor(splitTimeline(this.lineage!)?.timelineId ?? 0)
-    return isOfOthers || (timelineId !== FIRST_TIMELINE_ID && observedAt - toldAt > DECISIONS_STALE_MS)
+    return isOfOthers || (timelineId !== FIRST_TIMELINE_ID && health.observedAt - toldAt > DECISIONS_STALE_MS)
   }
 
   /**
@@ -329,7 +316,7 @@ export class Cluster extends ClusterPositions {
   get decision(): Decision | undefined {
     const { choice, inUse } = this.#succession
     if (choice.action === 'renumber') return { node: choice.claim.node, number: choice.claim.decided, epoch: choice.timelineId }
-    if (inUse === undefined || inUse.node !== this.primary || !inUse.node.usable || inUse.decided <= inUse.node.decided)
+    if (inUse === undefined || inUse.node !== this.primary || !inUse.node.usable || inUse.decided <= inUse.node.position.decided)
       return undefined
     return { node: inUse.node, number: inUse.decided }
   }
@@ -338,8 +325,8 @@ export class Cluster extends ClusterPositions {
   leftDecision({ node, number, epoch }: Decision, isLeft: boolean): void {
     const claim = this.#succession.claims.of(node)
     if (isLeft) {
-      node.decided = Math.max(node.decided, number)
-      if (claim !== undefined) claim.stored = node.decided
+      node.position.noteStoredDecision(number)
+      if (claim !== undefined) claim.stored = node.position.decided
     } else if (epoch !== undefined && claim !== undefined) {
       claim.keepsTimelineId = true
       this.#choose()
@@ -379,7 +366,7 @@ export class Cluster extends ClusterPositions {
   /** Compares each replica's GTID set with the primary's. A replica that has another problem keeps that one. */
   #compareReplicas(numbering: GtidTracker): void {
     for (const node of this.nodes) {
-      if (node.role !== 'replica' || node.executed === undefined) continue
+      if (node.role !== 'replica' || node.position.executed === undefined) continue
       const isOwnProblem = node.problem?.reason === numbering.problemOf(node)
       numbering.compare(node)
       if (isOwnProblem) this.setProblem(node, this.#divergenceOf(node))
@@ -395,8 +382,8 @@ export class Cluster extends ClusterPositions {
     this.log.clear()
     for (const other of this.nodes) {
       if (members.includes(other)) continue
-      other.decided = 0
-      other.executed = other.origins = undefined
+      other.position.forgetDecision()
+      other.position.forgetGtids()
       if (other.usable) this.setProblem(other, { reason: `seems to belong to another system than ${members[0]!.id}` })
     }
   }
@@ -420,8 +407,8 @@ export class Cluster extends ClusterPositions {
     else {
       // Without a position in this very answer, an older one must not be recorded as the primary's present position.
       if (seen.applied === undefined && seen.refusal === undefined) return
-      if (seen.epoch === undefined || node.lineage === undefined) return
-      this.#succession.claim(node, seen.epoch, node.lineage, seen, before)
+      if (seen.epoch === undefined || node.position.lineage === undefined) return
+      this.#succession.claim(node, seen.epoch, node.position.lineage, seen, before)
     }
 
     if (node === this.#succession.inUse?.node) this.#succession.answered(seen.sentAt)
@@ -475,7 +462,7 @@ export class Cluster extends ClusterPositions {
     for (const node of this.nodes) {
       if (node.usable) this.setProblem(node, this.rivalTimelines.problemOf(node))
       const claim = this.#succession.claims.of(node)
-      if (claim === undefined || !node.reachable) continue
+      if (claim === undefined || !node.health.reachable) continue
       this.setProblem(node, claim === chosen ? undefined : { reason: whyRefused(claim, choice, this.#succession) })
     }
   }
@@ -501,7 +488,7 @@ export class Cluster extends ClusterPositions {
     this.primary = node
     this.flushed = seen.flushed
     this.lineage = lineage
-    if (node.applied !== undefined && !isGtidSnapshot(seen)) this.log.record(seen.sentAt, node.applied)
+    if (node.position.applied !== undefined && !isGtidSnapshot(seen)) this.log.record(seen.sentAt, node.position.applied)
     if (node !== previous) this.#refuseDiffering()
     if (isNew) publish('tidemark:primary', () => ({ db: this.name, node: node.id, previous: previous?.id, lineage }))
   }

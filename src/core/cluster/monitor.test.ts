@@ -311,7 +311,7 @@ describe('refresh', () => {
       settled = true
     })
     await world.clock.advance(49)
-    expect([settled, world.cluster.node('r1').applied]).toEqual([false, 200n])
+    expect([settled, world.cluster.node('r1').position.applied]).toEqual([false, 200n])
     await world.clock.advance(1)
     expect([settled, world.cluster.node('r2').usable]).toEqual([true, false])
     for (const id of ['p', 'r1', 'r2']) expect(world.polled.get(id)!.at(-1), id).toBe(before)
@@ -372,20 +372,20 @@ test('a node is no longer polled when the process is idle, until the next start'
   goesOn = true
   world.positions.set('r1', 200)
   await world.start()
-  expect(world.cluster.node('r1').applied).toBe(200n)
+  expect(world.cluster.node('r1').position.applied).toBe(200n)
   expect((await world.pollsWithin('r1', 2_000)).length).toBeGreaterThan(2)
 })
 
 test('all nodes rest together, also if the last poll of one finds a reason to go on', async () => {
   let isIdle = false
   const rested: string[] = []
-  const goesOn = () => !isIdle || !world.cluster.node('r1').reachable
+  const goesOn = () => !isIdle || !world.cluster.node('r1').health.reachable
   const world = new World(2, { goesOn, onRest: ({ id }) => void rested.push(id) })
   await world.start()
   isIdle = true
   world.down.add('r1')
   await world.clock.advance(1_000)
-  expect(world.cluster.node('r1').reachable).toBe(false)
+  expect(world.cluster.node('r1').health.reachable).toBe(false)
   expect([rested.sort(), world.clock.pendingTimers]).toEqual([['p', 'r1', 'r2'], 0])
 })
 
@@ -431,12 +431,12 @@ describe('stop', () => {
     const world = new World(2)
     await world.start()
     await world.clock.advance(500)
-    const before = world.cluster.nodes.map(node => [node.applied, node.usable, node.observedAt])
+    const before = world.cluster.nodes.map(node => [node.position.applied, node.usable, node.health.observedAt])
     world.positions.set('r1', 900)
     world.down.add('r2')
     world.monitor.stop()
     await world.clock.advance(100)
-    expect(world.cluster.nodes.map(node => [node.applied, node.usable, node.observedAt])).toEqual(before)
+    expect(world.cluster.nodes.map(node => [node.position.applied, node.usable, node.health.observedAt])).toEqual(before)
     expect(world.clock.pendingTimers).toBe(0)
   })
 })
@@ -466,7 +466,7 @@ test.each([
   async (count, roundTrips) => {
     const world = new World()
     await world.start()
-    world.cluster.primary!.inFlight = count
+    Object.assign(world.cluster.primary!.load, { inFlight: count })
     world.room.passedBy()
     expect(await world.pollsWithin(world.cluster.nodes[1]!.id, 90)).toEqual([roundTrips * ROUND_TRIP_MS])
   },
@@ -480,7 +480,7 @@ test.each([
   async (lagMs, afterMs) => {
     const world = new World()
     await world.start()
-    world.cluster.node('r1').lagMs = lagMs
+    Object.assign(world.cluster.node('r1').replay, { lagMs })
     world.room.passedBy()
     expect(await world.pollsWithin('r1', 150)).toEqual([afterMs])
   },

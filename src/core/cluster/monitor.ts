@@ -140,7 +140,7 @@ export class Monitor {
   start(): Promise<void> {
     const { cluster, accessTo } = this.#context
     // A server that turns the monitor away may have no connection to spare.
-    const waking = this.isResting ? cluster.nodes.filter(node => node.usable && node.limitation === undefined) : []
+    const waking = this.isResting ? cluster.nodes.filter(node => node.usable && node.health.limitation === undefined) : []
 
     const polled = this.#pollAll()
     for (const node of waking) accessTo(node)?.wake?.(polled.catch(() => {}))
@@ -338,7 +338,8 @@ class Poller {
     while (this.#poll !== undefined) await this.#poll.catch(() => {})
     const { node } = this
     const { cluster, pollTimeoutMs } = this.#context
-    const isKnownSilence = node.unanswered > 0 && node !== cluster.primary && cluster.nodes.some(each => each.reachable)
+    const isKnownSilence =
+      node.health.unanswered > 0 && node !== cluster.primary && cluster.nodes.some(each => each.health.reachable)
     const answer = this.probe(isKnownSilence ? Math.min(KNOWN_SILENCE_MS, pollTimeoutMs) : pollTimeoutMs)
     this.#poll = answer.then(() => {
       this.#poll = undefined
@@ -349,7 +350,7 @@ class Poller {
   async probe(timeoutMs = this.#context.pollTimeoutMs, repeats = MAX_REPEATS): Promise<PollResult> {
     this.#timer?.cancel()
     this.#polling = true
-    this.node.isMissed = false
+    this.node.load.setMissed(false)
     this.#dueAt = Number.POSITIVE_INFINITY
     if (this.#wasFrozen) this.#rest()
     const { clock, accessTo, probe, wake } = this.#context
@@ -406,15 +407,17 @@ class Poller {
     // A server was promoted, and the next answer of the old primary decides between them.
     if (cluster.isContested) return Math.min(MAX_URGENT_PAUSE_MS, pollIntervalMs)
     // No server takes writes. So a promotion must be noticed soon.
-    if (!cluster.writable) return Math.min(node.reachable ? BEHIND_PAUSE_MS : RECONNECT_PAUSE_MS, pollIntervalMs)
+    if (!cluster.writable) return Math.min(node.health.reachable ? BEHIND_PAUSE_MS : RECONNECT_PAUSE_MS, pollIntervalMs)
     // Earlier answers are of no use if the node cannot serve, or if its answers may not be remembered.
     if (!node.usable || node.balanced) return pollIntervalMs
 
     const somebodyWaits = waitingRoom.size > 0
-    const { isMissed, lagMs, latencyMs, role } = node
+    const { role, load } = node
+    const { latencyMs } = node.health
+    const { lagMs } = node.replay
     if (role === 'replica' && waitingRoom.needs(node))
       return Math.min(MAX_URGENT_PAUSE_MS, Math.max(MIN_PAUSE_MS, latencyMs, lagMs * PART_OF_LAG))
-    if (isMissed && role === 'replica') {
+    if (load.isMissed && role === 'replica') {
       // In a busy process some read misses a replica all the time. The polls must not take the requests' time.
       const busyMs = latencyMs * (1 + ROUND_TRIPS_PER_STATEMENT * Math.max(0, inFlightOn(cluster.nodes) - 1))
       return Math.min(BEHIND_PAUSE_MS, pollIntervalMs, Math.max(MIN_PAUSE_MS, busyMs, lagMs * PART_OF_LAG_WHEN_MISSED))

@@ -86,7 +86,7 @@ test('between two replicas, the latest answer counts, however old its connection
   cluster.observe(node, answer('replica', 100, clock.now(), { incarnation: 'server C' }))
   cluster.observe(node, answer('replica', 50, clock.now(), { incarnation: 'server B', connectedAt: 0 }))
 
-  expect([node.incarnation, node.applied]).toEqual(['server B', 50n])
+  expect([node.incarnation, node.position.applied]).toEqual(['server B', 50n])
 })
 
 test('refused writes share one round of new connections', async () => {

@@ -60,7 +60,7 @@ export class PrimarySamples {
   #sample(): void {
     const { primary, numbering, isIncomplete } = this.#cluster
     // While the choice of the primary is open, its GTID set is older than its last answer.
-    const locatedAt = numbering?.term?.last.sentAt ?? primary?.locatedAt
+    const locatedAt = numbering?.term?.last.sentAt ?? primary?.position.locatedAt
     if (isIncomplete || locatedAt === undefined || locatedAt <= this.#locatedAt) return
 
     const position = this.#cluster.polledPosition

@@ -52,7 +52,7 @@ export class Renewal {
 
     const { primary } = this.#cluster
     // If another system answers at the primary's address, the other addresses may have moved with it.
-    const isMissing = primary === undefined || (primary.reachable && !primary.usable)
+    const isMissing = primary === undefined || (primary.health.reachable && !primary.usable)
     const takesNoWrites = !node.balanced && (isMissing || (node === primary && last.isReadOnly === true))
     const { maxLagMs } = this.#cluster.lagLimits
     const isMisled = node.balanced ? isUnfit(node.servers.get(last.incarnation), maxLagMs) : isInDoubt(node, this.#cluster)
@@ -76,7 +76,7 @@ export class Renewal {
   /** Whether a refused write may cause a new connection now. Many such writes cause only a few connections. */
   takeTurn(): boolean {
     const now = this.#clock.now()
-    if (!this.#node.reachable || this.#node.balanced || now - this.#renewedAt < SHORTEST_PAUSE_MS) return false
+    if (!this.#node.health.reachable || this.#node.balanced || now - this.#renewedAt < SHORTEST_PAUSE_MS) return false
     this.#renewedAt = now
     return true
   }

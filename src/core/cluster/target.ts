@@ -19,7 +19,7 @@ export interface Target {
 export function hasPosition(node: Node, cluster: Cluster, timeline: string, offset: bigint): boolean {
   if (!node.usable) return false
   // The primary has everything on the timeline that it writes. The position that is remembered of it is older than that.
-  return (node === cluster.primary && cluster.isWritten(timeline)) || node.hasApplied(timeline, offset)
+  return (node === cluster.primary && cluster.isWritten(timeline)) || node.position.hasApplied(timeline, offset)
 }
 
 function oneOf(key: string, accepts: (node: Node, cluster: Cluster) => boolean): Target {

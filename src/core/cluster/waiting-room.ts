@@ -66,7 +66,7 @@ export class WaitingRoom {
   needs(node: Node): boolean {
     for (const { lineage, target, greatest } of this.#queues.values()) {
       if (target.includes?.(node) === false) continue
-      if (!node.hasApplied(lineage, greatest) || target.reached(this.#cluster, lineage, greatest)) return true
+      if (!node.position.hasApplied(lineage, greatest) || target.reached(this.#cluster, lineage, greatest)) return true
     }
     return false
   }
@@ -121,7 +121,7 @@ export class WaitingRoom {
    */
   passedBy(missed?: PositionEntry): void {
     if (missed !== undefined) this.onWanted(missed.lineage, missed.offset, false)
-    for (const node of this.#cluster.nodes) node.isMissed = node.role === 'replica'
+    for (const node of this.#cluster.nodes) node.load.setMissed(node.role === 'replica')
     this.onNeeded()
   }
 

@@ -204,5 +204,5 @@ export class Callers {
 }
 
 function hasApplied(node: Node, position: FencePosition): boolean {
-  return !node.balanced && entriesOf(position).every(({ lineage, offset }) => node.hasApplied(lineage, offset))
+  return !node.balanced && entriesOf(position).every(({ lineage, offset }) => node.position.hasApplied(lineage, offset))
 }

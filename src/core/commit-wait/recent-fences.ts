@@ -129,7 +129,7 @@ export class RecentFences {
   #pollReplicas({ fence, sent }: Sample): void {
     const { cluster, monitor } = this.#context
     for (const node of cluster.nodes) {
-      const isDue = node.role === 'replica' && !node.balanced && sent.at - node.observedAt > this.#queryIntervalMs / 2
+      const isDue = node.role === 'replica' && !node.balanced && sent.at - node.health.observedAt > this.#queryIntervalMs / 2
       if (isDue && node.usable && admits(fence, node) && !opens(fence, node)) void monitor.poll(node)
     }
   }

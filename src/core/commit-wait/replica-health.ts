@@ -66,7 +66,7 @@ export class ReplicaHealth {
     const health = this.#state(node)
     const { late, problem } = health
     const now = this.#context.clock.now()
-    const isLagging = late !== undefined && this.#lacks(node, late.position) && node.observedAt - late.since >= LEAVE_MS
+    const isLagging = late !== undefined && this.#lacks(node, late.position) && node.health.observedAt - late.since >= LEAVE_MS
 
     if (!node.usable || isLagging) {
       const reason = node.usable ? 'lagging' : 'unusable'
@@ -105,7 +105,7 @@ export class ReplicaHealth {
 
     health.wasLastCommitLate = this.#lacks(node, position)
     if (health.wasLastCommitLate) {
-      health.late = { since: health.late?.since ?? node.observedAt, position }
+      health.late = { since: health.late?.since ?? node.health.observedAt, position }
       this.update(node)
     } else {
       health.late = undefined
@@ -115,7 +115,9 @@ export class ReplicaHealth {
   /** Ignores a commit of a former primary, which may be lost and then never arrives. */
   #lacks(node: Node, { entries }: Position): boolean {
     if (!node.usable || node.balanced || node.role !== 'replica') return false
-    return entries.some(({ lineage, offset }) => this.#context.cluster.isWritten(lineage) && !node.hasApplied(lineage, offset))
+    return entries.some(
+      ({ lineage, offset }) => this.#context.cluster.isWritten(lineage) && !node.position.hasApplied(lineage, offset),
+    )
   }
 
   #state(node: Node): Health {

@@ -42,7 +42,7 @@ export function appliedByAll(cluster: Cluster): Position | undefined {
   const positions: Position[] = []
   for (const node of nodes) {
     if (node === primary) continue
-    const applied = node.usable && node.lineage === lineage ? cluster.appliedOn(node) : undefined
+    const applied = node.usable && node.position.lineage === lineage ? cluster.appliedOn(node) : undefined
     if (applied === undefined) return undefined
     positions.push(applied)
   }

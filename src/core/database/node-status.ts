@@ -48,9 +48,11 @@ export interface NodeStatus {
 /** Describes the state of a node at the time `now`. */
 export function statusOf(node: Node, cluster: Cluster, now: number, ageMs: number): NodeStatus {
   const newest = cluster.log.newest
-  const comparable = node.applied !== undefined && node.lineage === cluster.lineage && newest !== undefined
+  const comparable = node.position.applied !== undefined && node.position.lineage === cluster.lineage && newest !== undefined
   const missing =
-    node.role === 'replica' && node.usable ? node.executed && cluster.numbering?.missingOn(node.executed) : undefined
+    node.role === 'replica' && node.usable
+      ? node.position.executed && cluster.numbering?.missingOn(node.position.executed)
+      : undefined
   return {
     node: node.id,
     role: node.role,
@@ -58,13 +60,13 @@ export function statusOf(node: Node, cluster: Cluster, now: number, ageMs: numbe
     problem: node.problem?.reason,
     region: node.region,
     balanced: node.balanced,
-    epoch: node.lineage === undefined ? undefined : splitTimeline(node.lineage)?.timelineId,
-    applied: node.applied,
-    behind: missing ?? (comparable ? Math.max(0, Number(newest - node.applied!)) : undefined),
+    epoch: node.position.lineage === undefined ? undefined : splitTimeline(node.position.lineage)?.timelineId,
+    applied: node.position.applied,
+    behind: missing ?? (comparable ? Math.max(0, Number(newest - node.position.applied!)) : undefined),
     stalenessMs: cluster.stalenessMs(node, now),
     ...(node.servers.behindMs > cluster.lagLimits.stuckMs && { isStuck: true as const }),
-    inFlight: node.inFlight,
-    latencyMs: Number.isFinite(node.latencyMs) ? node.latencyMs : undefined,
+    inFlight: node.load.inFlight,
+    latencyMs: Number.isFinite(node.health.latencyMs) ? node.health.latencyMs : undefined,
     ageMs,
   }
 }

@@ -31,7 +31,7 @@ export class Primaries {
   update(node: Node): void {
     const { primary, isContested, nodes, dispute, system } = this.#cluster
     // A primary that refuses position queries names no system, and has a line of its own.
-    if (system !== this.#system && primary !== undefined && primary.refusal === undefined) {
+    if (system !== this.#system && primary !== undefined && primary.health.refusal === undefined) {
       this.#formerSystems.add(this.#system)
       if (this.#formerSystems.has(system))
         this.#warn(
@@ -63,7 +63,7 @@ export class Primaries {
   /** Whether there is a new line to log about this node. Remembers that line. */
   #isNew(node: Node): boolean {
     // A node that comes and goes is told of once.
-    if (!node.reachable) return false
+    if (!node.health.reachable) return false
     const line = refusalOf(node, this.#cluster)
     if (line === undefined) {
       this.#logged.delete(node)
@@ -82,7 +82,7 @@ export class Primaries {
  * a failover. `undefined` for all other nodes, and for nodes that do not answer.
  */
 export function refusalOf(node: Node, { primary, lineage, numbering }: Cluster): string | undefined {
-  if (!node.reachable || node.balanced) return undefined
+  if (!node.health.reachable || node.balanced) return undefined
   const isRefused =
     node.role === 'primary' ? node !== primary : isOnOlderTimeline(node, lineage) || numbering?.problemOf(node) !== undefined
   return isRefused ? node.problem?.reason : undefined

@@ -19,7 +19,7 @@ export async function pollAgainIfSilent(poll: () => Promise<void>, cluster: Clus
   for (let tries = 0; tries < TRIES_AT_START; tries++) {
     const polledAt = clock.now()
     await poll()
-    if (cluster.nodes.some(node => node.reachable) || clock.now() - polledAt < timeoutMs / 2) return
+    if (cluster.nodes.some(node => node.health.reachable) || clock.now() - polledAt < timeoutMs / 2) return
   }
 }
 
@@ -36,7 +36,7 @@ export function skippedNodeWarning(node: Node): string {
 
 /** A `ConfigurationError` comes from a server that responded, and already includes its own fix. */
 function failedToConnect(node: Node): boolean {
-  return !node.reachable && !(node.problem?.cause instanceof ConfigurationError)
+  return !node.health.reachable && !(node.problem?.cause instanceof ConfigurationError)
 }
 
 function describeProblem(node: Node): string {
@@ -57,7 +57,7 @@ interface LogOptions {
 export function logProblems(cluster: Cluster, warn: (message: string) => void, { patient, isRemoteRegion }: LogOptions): void {
   const { dispute, nodes, primary } = cluster
   // One line has said that the primary serves everything.
-  if (primary?.refusal !== undefined) return
+  if (primary?.health.refusal !== undefined) return
 
   const unusable = nodes.filter(node => !node.usable)
   // In a dispute the servers work, and the operator has to choose one of them. That is no reason to fail.

@@ -34,8 +34,8 @@ export function findCutOffWrites(session: Session, context: SettlingContext): Pr
   // A token store keeps no times. There, a replica that has the position spares the poll.
   const isExplained =
     grewAt === undefined
-      ? cluster.nodes.some(node => node.usable && node.hasApplied(lineage, met))
-      : clock.wallNow() - grewAt <= clock.now() - primary.locatedAt
+      ? cluster.nodes.some(node => node.usable && node.position.hasApplied(lineage, met))
+      : clock.wallNow() - grewAt <= clock.now() - primary.position.locatedAt
   if (isExplained) return undefined
 
   return pollPrimary(context, position => {

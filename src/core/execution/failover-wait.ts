@@ -82,7 +82,8 @@ export class FailoverWait {
   /** Whether there is no primary, and no time to wait for one. It takes a failed poll: one failed connection is not enough. */
   get isOutage(): boolean {
     const { primary } = this.context.cluster
-    const isDown = primary === undefined || (primary.unanswered > 0 && this.isPrimaryDown && !this.#isRecent(this.#aliveAt))
+    const isDown =
+      primary === undefined || (primary.health.unanswered > 0 && this.isPrimaryDown && !this.#isRecent(this.#aliveAt))
     return isDown && this.allowedMs === 0
   }
 
@@ -130,7 +131,7 @@ export class FailoverWait {
   noteAnswer(): void {
     if (!this.isPollLate) return
 
-    this.context.cluster.primary?.noteSignOfLife()
+    this.context.cluster.primary?.health.noteSignOfLife()
     this.#answeredAt = this.#aliveAt = this.context.clock.now()
     for (const waiter of this.#waiters) waiter.end('resumed')
   }
@@ -140,7 +141,7 @@ export class FailoverWait {
    * pooler that is paused for a switchover still serves its open transactions.
    */
   noteSignOfLife(node: Node): void {
-    node.noteSignOfLife()
+    node.health.noteSignOfLife()
     if (node === this.context.cluster.primary && this.isPollLate) this.#aliveAt = this.context.clock.now()
   }
 
@@ -180,7 +181,7 @@ export class FailoverWait {
   /** A primary that refuses a login is running. */
   get isPrimaryDown(): boolean {
     const { cluster, engine } = this.context
-    return cluster.primary?.reachable === false && engine.isLoginRefused?.(cluster.primary.problem?.cause) !== true
+    return cluster.primary?.health.reachable === false && engine.isLoginRefused?.(cluster.primary.problem?.cause) !== true
   }
 
   /** Whether the primary counts as down although no connection to it was refused or has broken. */
@@ -216,7 +217,7 @@ export class FailoverWait {
 
   #notePrimary(): void {
     const { clock, cluster } = this.context
-    if (this.#budgetMs === undefined && !cluster.nodes.some(node => node.reachable)) return
+    if (this.#budgetMs === undefined && !cluster.nodes.some(node => node.health.reachable)) return
 
     const now = clock.now()
     this.#budgetMs = this.#budgetMs === undefined ? this.limitMs : this.#budgetAt(now)

@@ -162,14 +162,14 @@ export class InFlight<L extends Lease> {
 
   #update(changed: Node): void {
     const { primary, lineage } = this.#cluster
-    if (!changed.reachable) this.#endUnreachable(changed)
+    if (!changed.health.reachable) this.#endUnreachable(changed)
     if (primary === undefined) {
       this.#endDeposed()
       return
     }
 
-    const isBack = primary.reachable && this.#wasLost
-    this.#wasLost = !primary.reachable
+    const isBack = primary.health.reachable && this.#wasLost
+    this.#wasLost = !primary.health.reachable
     const isReborn = isBack && primary.incarnation !== this.#incarnation
     if (primary === this.#primary && lineage === this.#timeline && !isReborn) return
 
@@ -193,7 +193,7 @@ export class InFlight<L extends Lease> {
     }
 
     // One failed connection attempt does not justify cutting the reads of others.
-    if (lost.unanswered === 0) return
+    if (lost.health.unanswered === 0) return
 
     // No other server has taken over, so these reads move as after any broken connection.
     for (const { lease } of this.readsOn(lost).filter(use => use.leavesPrimary?.())) this.#cut(lost, lease)
@@ -238,7 +238,7 @@ export class InFlight<L extends Lease> {
 
 /** Whether a connection must be cut because another server has taken over from the connection's server. */
 function isReplaced({ node, lease, movesOn }: Use<Lease>, primary: Node, timeline: string | undefined): boolean {
-  if (node !== primary && movesOn) return !node.reachable
+  if (node !== primary && movesOn) return !node.health.reachable
   // Addresses do not count: one may lead to another server now, and two may lead to the same one.
   return lease.writes !== undefined && (lease.writes !== timeline || lease.incarnation !== primary.incarnation)
 }

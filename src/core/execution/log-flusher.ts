@@ -71,7 +71,7 @@ export class LogFlusher {
     const target = cluster.writable && timeline === cluster.lineage ? nodes.get(cluster.primary!) : undefined
     if (target?.flush === undefined || monitor.isStopped || target.isFlushed?.(offset)) return undefined
     const replicas = cluster.nodes.filter(node => node.role === 'replica' && node.usable)
-    return replicas.length === 0 || replicas.some(node => node.hasApplied(timeline, offset)) ? undefined : target
+    return replicas.length === 0 || replicas.some(node => node.position.hasApplied(timeline, offset)) ? undefined : target
   }
 
   #schedule(): void {

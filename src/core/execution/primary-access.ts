@@ -161,7 +161,7 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
 
   /** A primary that answers and is refused may belong to a new system. The other addresses decide that (`system-check.ts`). */
   #isMissing(node: Node | undefined): boolean {
-    return node === undefined || (node === this.#context.cluster.primary && node.reachable && !node.usable)
+    return node === undefined || (node === this.#context.cluster.primary && node.health.reachable && !node.usable)
   }
 
   /** Waits in the pool of `node`. Resolves to `undefined` if the node is replaced or lost meanwhile. */

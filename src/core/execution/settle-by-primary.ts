@@ -45,10 +45,10 @@ export function pollPrimary(
   use: (position: Position) => Promise<void> | undefined,
 ): Promise<void> | undefined {
   const { primary } = cluster
-  if (primary?.usable !== true || primary.refusal !== undefined) return undefined
+  if (primary?.usable !== true || primary.health.refusal !== undefined) return undefined
   const since = clock.now()
   return monitor.poll(primary).then(() => {
-    const isAnswered = primary === cluster.primary && primary.locatedAt >= since
+    const isAnswered = primary === cluster.primary && primary.position.locatedAt >= since
     const position = isAnswered ? cluster.polledPosition : undefined
     return position && use(position)
   })

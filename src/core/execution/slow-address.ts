@@ -22,8 +22,8 @@ import type { FailoverWait, PrimaryCheck } from './failover-wait.js'
 const DEAD_AFTER_POLLS = 8
 
 /** Whether the primary's address has been silent for so long that a stall or a busy pooler does not explain it. */
-export function isLongSilent({ lacksHandshake, silentPolls }: Node): boolean {
-  return silentPolls >= (lacksHandshake ? SILENT_AFTER : DEAD_AFTER_POLLS)
+export function isLongSilent({ health }: Node): boolean {
+  return health.silentPolls >= (health.lacksHandshake ? SILENT_AFTER : DEAD_AFTER_POLLS)
 }
 
 export class SlowAddress {
@@ -38,20 +38,18 @@ export class SlowAddress {
     this.#isAnswering = isAnswering
   }
 
-  /** Updates `Node.isOnlySlow`. Only a poll decides, because the application's own connection timeout looks like a refusal. */
+  /** Updates `NodeHealth.isOnlySlow`. Only a poll decides, because the application's own connection timeout looks like a refusal. */
   onChange(node: Node): void {
     const { primary, nodes } = this.#failover.context.cluster
-    if (node !== primary) node.isOnlySlow = false
-    if (node !== primary || node.unanswered === this.#unanswered) return
+    if (node !== primary) node.health.setOnlySlow(false)
+    if (node !== primary || node.health.unanswered === this.#unanswered) return
 
-    this.#unanswered = node.unanswered
-    // An earlier outage may have ended while the node was not the primary, and its polls must not count.
-    node.silentPolls = Math.min(node.unanswered, node.silentPolls + 1)
-
-    node.isOnlySlow = this.#failover.isPollLate && !isLongSilent(node)
+    this.#unanswered = node.health.unanswered
+    node.health.noteSilentPoll()
+    node.health.setOnlySlow(this.#failover.isPollLate && !isLongSilent(node))
 
     const hasOtherAddress = node.declaredPrimary && nodes.some(({ twinOf }) => twinOf === node)
-    if (node.isOnlySlow && hasOtherAddress && !this.#isChecking) void inBackground(() => this.#check(node))
+    if (node.health.isOnlySlow && hasOtherAddress && !this.#isChecking) void inBackground(() => this.#check(node))
   }
 
   /** Without this query, an application that pauses would lose the address. */
@@ -65,6 +63,6 @@ export class SlowAddress {
     this.#isChecking = false
     stop.abort()
 
-    if ('value' in answer && answer.value) node.noteSignOfLife()
+    if ('value' in answer && answer.value) node.health.noteSignOfLife()
   }
 }

@@ -10,7 +10,7 @@ import { whyNoPrimary } from './why-refused.js'
 
 /** A server writes a timeline, or follows one. Timeline n began at the time 10 n. The last polls were at 100. */
 type Server = Partial<
-  Pick<Claim, 'decided' | 'isStray' | 'restartedAt' | 'senders'> & Pick<Node, 'unanswered' | 'observedAt' | 'record'>
+  Pick<Claim, 'decided' | 'isStray' | 'restartedAt' | 'senders'> & Record<'unanswered' | 'observedAt' | 'record', number>
 > & {
   readonly writes?: number
   readonly follows?: number
@@ -31,14 +31,16 @@ function evidenceOf(servers: readonly Server[], { starts, hasRested, by }: Proce
     const timelineId = writes ?? follows!
     const lineage = lineageOf(SYSTEM, timelineId)
     const node = new Node({ id: 'abcd'[i]! })
-    Object.assign(node, { role: writes ? 'primary' : 'replica', reachable: unanswered === 0, usable: unanswered === 0 })
-    Object.assign(node, { lineage, decided, unanswered, observedAt, record: record ?? timelineId })
+    node.noteIdentity(answer(writes ? 'primary' : 'replica', 0, 0, { incarnation: node.id }))
+    if (unanswered === 0) node.setProblem(undefined)
+    Object.assign(node.health, { reachable: unanswered === 0, unanswered, observedAt })
+    Object.assign(node.position, { lineage, decided, record: record ?? timelineId })
     if (writes) {
       const before = { at: 10 * timelineId - 5, applied: 0n, lineage, incarnation: node.id, role: 'replica' } as const
       claims.enter(node, timelineId, lineage, answer('primary', 0, 10 * timelineId, { decided, incarnation: node.id }), before)
       Object.freeze(Object.assign(claims.of(node)!, ofClaim))
     }
-    Object.freeze(node)
+    for (const part of [node, node.health, node.position]) Object.freeze(part)
     return node
   })
   const inUse = starts ? undefined : claims.of(nodes[0]!)

@@ -123,8 +123,8 @@ function start(evidence: Evidence): Choice {
   const { nodes } = evidence
   if (!writers.some(isLive)) return { action: 'keep', rule: 'start' }
 
-  const witness = newestOf(nodes.filter(countsAsEvidence), ({ decided }) => decided)!
-  const decided = writers.filter(claim => claim.decided >= witness.decided)
+  const witness = newestOf(nodes.filter(countsAsEvidence), ({ position }) => position.decided)!
+  const decided = writers.filter(claim => claim.decided >= witness.position.decided)
   if (decided.length === 0) return refuse('start', { kind: 'outdated', writers, witness })
 
   const oldest = newestOf(decided, ({ timelineId }) => -timelineId)!
@@ -145,7 +145,7 @@ function start(evidence: Evidence): Choice {
 
 function whyUnfollowed(writers: readonly Claim[], nodes: readonly Node[]): 'none' | 'cascade' | 'unreported' {
   if (writers.some(claim => isFollowed(claim, nodes))) return 'cascade'
-  const isReported = nodes.some(({ role, executed }) => role === 'replica' && executed?.source !== undefined)
+  const isReported = nodes.some(({ role, position }) => role === 'replica' && position.executed?.source !== undefined)
   return writers[0]!.seen.executed === undefined || isReported ? 'none' : 'unreported'
 }
 
@@ -197,7 +197,7 @@ function restart(now: Running): Choice | undefined {
  * cannot tell a stray, because it has not seen whether the primary went on after the promotion. So it consults the standbys.
  */
 function failover(now: Running): Choice | undefined {
-  const isSilent = now.own === undefined && now.inUse.node.unanswered >= SILENT_AFTER
+  const isSilent = now.own === undefined && now.inUse.node.health.unanswered >= SILENT_AFTER
   const last = lastPromotedOf(now.candidates.filter(claim => isSilent || isPromotedInDowntime(claim, now)))
   if (last.length === 0) return undefined
   return (now.hasRested && refuseIfStillFollowed('failover', last[0]!, now.nodes)) || useSole('failover', last, 'none')
@@ -244,7 +244,8 @@ function useUnlessOutdated(rule: Rule, claim: Claim, evidence: Evidence): Choice
 }
 
 /** The newer primary that `witness` knows of, if that server answers. */
-function primaryKnownTo({ lineage, record = 0 }: Node, outdated: Claim, { claims }: Evidence): Claim | undefined {
+function primaryKnownTo(node: Node, outdated: Claim, { claims }: Evidence): Claim | undefined {
+  const { lineage, record = 0 } = node.position
   const others = claims.all.filter(claim => claim !== outdated && isLive(claim))
   const isRecorded = ({ timelineId }: Claim) => timelineId > outdated.timelineId && Math.floor(timelineId) === Math.floor(record)
   return others.find(isRecorded) ?? others.find(claim => claim.lineage === lineage && claim.decided > outdated.decided)

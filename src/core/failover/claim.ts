@@ -122,8 +122,9 @@ export function outranks(one: Claim, other: Claim, nodes: readonly Node[]): bool
  * Its standbys count, too: they replicate the decisions, and their last answer may be newer than the server's own.
  */
 function decisionFor({ decided, lineage, node }: Claim, nodes: readonly Node[]): number {
-  const hasNewerDecisions = (other: Node) => other.role === 'replica' && other.lineage === lineage && other.toldAt > node.toldAt
-  return Math.max(decided, ...nodes.filter(hasNewerDecisions).map(standby => standby.decided))
+  const hasNewerDecisions = (other: Node) =>
+    other.role === 'replica' && other.position.lineage === lineage && other.position.toldAt > node.position.toldAt
+  return Math.max(decided, ...nodes.filter(hasNewerDecisions).map(standby => standby.position.decided))
 }
 
 /** A standby that knows of a newer primary. If there is one, writes to this server would be lost. */
@@ -143,11 +144,11 @@ export function witnessAgainst(claim: Claim, nodes: readonly Node[]): Node | und
  *   decided for this server knew of that timeline.
  */
 function provesOutdated(standby: Node, { node, timelineId, decided }: Claim): boolean {
-  if (operatorRankOf(decided) > operatorRankOf(standby.decided)) return false
-  const followed = standby.lineage === undefined ? undefined : splitTimeline(standby.lineage)?.timelineId
+  if (operatorRankOf(decided) > operatorRankOf(standby.position.decided)) return false
+  const followed = standby.position.lineage === undefined ? undefined : splitTimeline(standby.position.lineage)?.timelineId
   if (Math.floor(followed ?? 0) > timelineId) return true
-  if (standby.decided > decided && node.toldAt >= standby.toldAt) return true
-  return decided === 0 && Math.floor(standby.record ?? 0) > timelineId
+  if (standby.position.decided > decided && node.position.toldAt >= standby.position.toldAt) return true
+  return decided === 0 && Math.floor(standby.position.record ?? 0) > timelineId
 }
 
 /**
@@ -174,13 +175,13 @@ export function newestOf<T>(all: readonly T[], numberOf: (one: T) => number): T 
 }
 
 /** Whether to believe what the node tells of decisions on the primary: it must answer, and belong to this cluster. */
-export function countsAsEvidence({ reachable, usable, role }: Node): boolean {
-  return reachable && (usable || role === 'primary')
+export function countsAsEvidence({ health, usable, role }: Node): boolean {
+  return health.reachable && (usable || role === 'primary')
 }
 
 /** Whether the server answers, and takes writes now. */
 export function isLive({ node }: Claim): boolean {
-  return node.reachable && node.role === 'primary'
+  return node.health.reachable && node.role === 'primary'
 }
 
 /**
@@ -195,17 +196,18 @@ export function isFollowed(claim: Claim, nodes: readonly Node[]): boolean {
 
 /** The standbys for which {@link isFollowed} is true. */
 export function followersOf({ lineage, node, before }: Claim, nodes: readonly Node[]): readonly Node[] {
-  const isRecent = ({ executed, observedAt }: Node) => executed === undefined || observedAt >= before.at
+  const isRecent = ({ position, health }: Node) => position.executed === undefined || health.observedAt >= before.at
   return nodes.filter(other => other !== node && other.role === 'replica' && upstreamOf(other) === lineage && isRecent(other))
 }
 
-function upstreamOf({ executed, lineage }: Node): string | undefined {
+function upstreamOf(node: Node): string | undefined {
+  const { executed, lineage } = node.position
   return executed === undefined ? lineage : executed.source
 }
 
 /** The standbys that have answered when they were last asked for their position. */
 export function standbysOf(nodes: readonly Node[]): readonly Node[] {
-  return nodes.filter(({ role, reachable }) => reachable && role === 'replica')
+  return nodes.filter(({ role, health }) => health.reachable && role === 'replica')
 }
 
 /**
@@ -217,7 +219,7 @@ export function isStillPrimary(own: Claim, promoted: readonly Claim[], nodes: re
   const standbys = standbysOf(nodes)
   if (standbys.length === 0) return false
   const involved = [...standbys, ...promoted.map(({ node }) => node)]
-  if (involved.some(({ observedAt }) => promoted.some(({ since }) => observedAt < since))) return undefined
+  if (involved.some(({ health }) => promoted.some(({ since }) => health.observedAt < since))) return undefined
   // Unlike `isFollowed`, this counts only standbys that have answered since the promotion.
   const hasFollower = standbys.some(standby => upstreamOf(standby) === own.lineage)
   return hasFollower && promoted.every(({ decided }) => decided <= own.decided) && witnessAgainst(own, nodes) === undefined

@@ -25,7 +25,8 @@ export interface PresentTimeline {
 }
 
 /** Whether the node is a standby whose timeline is older than the one that the primary writes (`present`). */
-export function isOnOlderTimeline({ role, balanced, lineage }: Node, present: string | undefined): boolean {
+export function isOnOlderTimeline({ role, balanced, position }: Node, present: string | undefined): boolean {
+  const { lineage } = position
   if (role !== 'replica' || balanced || lineage === undefined || present === undefined) return false
   return lineage !== present && !isLater(lineage, present)
 }
@@ -44,11 +45,11 @@ export function divergedStandbyProblem(
   const { lineage } = present
   if (!isOnOlderTimeline(node, lineage)) return undefined
 
-  const verdict = present.verdict(node.lineage!, node.applied!)
+  const verdict = present.verdict(node.position.lineage!, node.position.applied!)
   if (verdict === 'preserved' || (verdict === 'unknown' && now - since < GRACE_MS)) return undefined
 
   const certainty = verdict === 'unknown' ? 'seems to have' : 'has'
-  const [own, primarys] = [node.lineage!, lineage!].map(name => readableTimeline(name) ?? name)
+  const [own, primarys] = [node.position.lineage!, lineage!].map(name => readableTimeline(name) ?? name)
   return {
     reason: `stays on an old timeline (${own}), and ${certainty} changes that are missing from the primary (${primarys}): it has diverged, and cannot follow the primary. Rebuild it as a standby.`,
   }

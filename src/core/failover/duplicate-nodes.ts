@@ -12,7 +12,9 @@ import { SILENT_AFTER } from './choose-primary.js'
  */
 export function declaredAddressOf(chosen: Node, nodes: readonly Node[]): Node | undefined {
   const declared = nodes.find(node => node.declaredPrimary && node.incarnation === chosen.incarnation)
-  return declared?.role === 'primary' && (declared.unanswered < SILENT_AFTER || declared.isOnlySlow) ? declared : undefined
+  return declared?.role === 'primary' && (declared.health.unanswered < SILENT_AFTER || declared.health.isOnlySlow)
+    ? declared
+    : undefined
 }
 
 /**
@@ -22,12 +24,13 @@ export function declaredAddressOf(chosen: Node, nodes: readonly Node[]): Node | 
  */
 export function resolveDuplicates(node: Node, nodes: readonly Node[], preferred: Node | undefined): Node | undefined {
   const declared = preferred && declaredAddressOf(preferred, nodes)
-  const standsFor = (other: Node) => (other.reachable || other === declared) && !other.balanced && other.twinOf === undefined
+  const standsFor = (other: Node) =>
+    (other.health.reachable || other === declared) && !other.balanced && other.twinOf === undefined
   const isSame = (other: Node) => other !== node && other.incarnation === node.incarnation && standsFor(other)
   const other = node.balanced ? undefined : nodes.find(isSame)
-  node.twinOf = node === preferred ? undefined : other
+  node.setTwinOf(node === preferred ? undefined : other)
   if (other === undefined || node !== preferred) return undefined
-  other.twinOf = node
+  other.setTwinOf(node)
   return other
 }
 

@@ -29,7 +29,7 @@ export function withoutCascades(older: Claim, claims: readonly Claim[], nodes: r
 
   // A standby is the only witness of a server that runs out of this process's reach, and it replicates decisions.
   const hasNews = (standby: Node, upstream: Claim) =>
-    standby.decided > older.decided || (isReceiving(standby) && !isLive(upstream))
+    standby.position.decided > older.decided || (isReceiving(standby) && !isLive(upstream))
   const cascading = promoted.flatMap(claim => followersOf(claim, nodes).filter(standby => !hasNews(standby, claim)))
   return nodes.filter(node => !cascading.includes(node))
 }
@@ -41,7 +41,7 @@ export function hasOnlyCascade(claim: Claim, nodes: readonly Node[]): boolean {
   if (followers.length === 0) return false
   if (seen.executed === undefined) return senders !== undefined && senders.count > 0 && senders.sincePromotion === 0
   if (standbyUntil === undefined) return false
-  return followers.every(({ pointedAt, sourceSince }) => pointedAt <= standbyUntil && sourceSince < since)
+  return followers.every(({ position }) => position.pointedAt <= standbyUntil && position.sourceSince < since)
 }
 
 /**
@@ -65,7 +65,7 @@ export function mayHaveOnlyCascade(claim: Claim, rival: Claim): boolean {
  * connection as soon as that primary stops, or after its own timeout if the host has vanished. So a failover needs no operator.
  */
 export function stillFollowed(promoted: Claim, nodes: readonly Node[]): StillFollowed | undefined {
-  const missing = nodes.filter(({ reachable, role, balanced }) => !reachable && role !== 'replica' && !balanced)
+  const missing = nodes.filter(({ health, role, balanced }) => !health.reachable && role !== 'replica' && !balanced)
   const silent = missing.find(({ role, definesCluster }) => role === 'primary' || definesCluster) ?? missing[0]
   if (silent === undefined || (isFollowed(promoted, nodes) && !hasOnlyCascade(promoted, nodes))) return undefined
 
@@ -75,7 +75,7 @@ export function stillFollowed(promoted: Claim, nodes: readonly Node[]): StillFol
     promoted.seen.executed === undefined
       ? streamingElsewhere(promoted, standbys)
       : receiving.find(each => mayReceiveFrom(each, silent, promoted, nodes))
-  return standby !== undefined && standby.decided >= promoted.decided ? { standby, silent } : undefined
+  return standby !== undefined && standby.position.decided >= promoted.decided ? { standby, silent } : undefined
 }
 
 /**
@@ -84,9 +84,10 @@ export function stillFollowed(promoted: Claim, nodes: readonly Node[]): StillFol
  */
 function streamingElsewhere({ senders, timelineId }: Claim, standbys: readonly Node[]): Node | undefined {
   if (senders === undefined || standbys.length <= senders.count || !standbys.every(isReceiving)) return undefined
-  return standbys.find(({ lineage }) => Math.floor(splitTimeline(lineage!)!.timelineId) < Math.floor(timelineId))
+  return standbys.find(({ position }) => Math.floor(splitTimeline(position.lineage!)!.timelineId) < Math.floor(timelineId))
 }
 
-function isReceiving({ executed, namesTimeline, lineage }: Node): boolean {
+function isReceiving(node: Node): boolean {
+  const { executed, namesTimeline, lineage } = node.position
   return executed === undefined ? namesTimeline && lineage !== undefined : executed.isReceiving === true
 }

@@ -25,7 +25,7 @@ export function isPromoted(seen: GtidSnapshot, before: KnownBefore, known: Claim
 
 /** Whether the standbys have left the primary in use: none follows it, and one was pointed at `claim` since its promotion. */
 export function isPointedAt(claim: Claim, inUse: Claim, nodes: readonly Node[]): boolean {
-  const isPointed = ({ executed, pointedAt }: Node) => executed?.source === claim.lineage && pointedAt > inUse.since
+  const isPointed = ({ position }: Node) => position.executed?.source === claim.lineage && position.pointedAt > inUse.since
   return standbysOf(nodes).some(isPointed) && !isFollowed(inUse, nodes)
 }
 
@@ -36,8 +36,12 @@ export function isPointedAt(claim: Claim, inUse: Claim, nodes: readonly Node[]):
 export function standbyOfUnreachableSource(claim: Claim, nodes: readonly Node[]): Node | undefined {
   const writer = claim.seen.executed
   if (writer === undefined || isFollowed(claim, nodes)) return undefined
-  return standbysOf(nodes).find(({ executed }) => {
-    if (executed?.source === undefined || nodes.some(node => node.reachable && node.executed?.server === executed.source))
+  return standbysOf(nodes).find(({ position }) => {
+    const { executed } = position
+    if (
+      executed?.source === undefined ||
+      nodes.some(node => node.health.reachable && node.position.executed?.server === executed.source)
+    )
       return false
     const isOfOther = (uuid: string) => !writer.own.includes(uuid) && !executed.own.includes(uuid)
     return [...executed.highest].some(([uuid, number]) => isOfOther(uuid) && number > numberIn(writer.highest, uuid))
@@ -48,10 +52,10 @@ export function standbyOfUnreachableSource(claim: Claim, nodes: readonly Node[])
  * Whether a connected replica may get its commits from `silent`. If this process has never reached that server, any unknown
  * source may be it, unless the source is a relay that passes on the commits of `promoted`.
  */
-export function mayReceiveFrom({ executed }: Node, silent: Node, promoted: Claim, nodes: readonly Node[]): boolean {
-  const { source, highest } = executed!
-  if (source === undefined || nodes.some(node => node.reachable && node.executed?.server === source)) return false
-  if (silent.executed !== undefined) return silent.executed.server === source
+export function mayReceiveFrom({ position }: Node, silent: Node, promoted: Claim, nodes: readonly Node[]): boolean {
+  const { source, highest } = position.executed!
+  if (source === undefined || nodes.some(node => node.health.reachable && node.position.executed?.server === source)) return false
+  if (silent.position.executed !== undefined) return silent.position.executed.server === source
   return !promoted.node.definesCluster && promoted.seen.executed!.own.every(uuid => numberIn(highest, uuid) === 0n)
 }
 

@@ -55,7 +55,7 @@ export class RivalTimelines {
   problemOf(node: Node): NodeProblem | undefined {
     const own = this.#own
     const rival = this.#rival
-    if (own === undefined || rival === undefined || !isStandbyOnTimeline(own, node) || node.decided > rival.stored)
+    if (own === undefined || rival === undefined || !isStandbyOnTimeline(own, node) || node.position.decided > rival.stored)
       return undefined
     if (own.stored <= rival.stored && (!this.#isWriting || this.#earlier.includes(node.incarnation))) return undefined
     return {
@@ -65,5 +65,5 @@ export class RivalTimelines {
 }
 
 function isStandbyOnTimeline({ lineage }: Claim, node: Node): boolean {
-  return node.role === 'replica' && node.lineage === lineage
+  return node.role === 'replica' && node.position.lineage === lineage
 }

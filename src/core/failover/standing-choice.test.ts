@@ -15,7 +15,7 @@ test('a new position is recorded without an election', () => {
 
   expect(elects(cluster, 'p', answer('primary', 200, 10))).toBe(false)
   expect(elects(cluster, 'r1', answer('replica', 150, 10))).toBe(false)
-  expect([cluster.log.newest, cluster.node('r1').applied]).toEqual([200n, 150n])
+  expect([cluster.log.newest, cluster.node('r1').position.applied]).toEqual([200n, 150n])
 })
 
 test.each<[string, Partial<Observation>]>([

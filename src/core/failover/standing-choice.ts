@@ -28,16 +28,16 @@ export function standingClaim({ choice, claims, nodes }: Succession): Claim | un
   const { claim } = choice
   if (!claims.isSole(claim)) return undefined
 
-  for (const node of nodes) if (!node.usable || node.decided !== claim.decided) return undefined
+  for (const node of nodes) if (!node.usable || node.position.decided !== claim.decided) return undefined
   return claim
 }
 
 /** Whether the answer tells nothing new about the node except its position. Call it before the answer is recorded. */
 export function isRepetition(node: Node, seen: Observation): boolean {
-  const { role, incarnation, refusal, decided = node.decided, record = 0, system, epoch, executed } = seen
+  const { role, incarnation, refusal, decided = node.position.decided, record = 0, system, epoch, executed } = seen
   if (role !== node.role || incarnation !== node.incarnation || refusal !== undefined) return false
-  if (decided !== node.decided || record > (node.record ?? 0)) return false
+  if (decided !== node.position.decided || record > (node.position.record ?? 0)) return false
 
-  if (executed !== undefined) return executed.server === node.executed?.server
-  return epoch !== undefined && lineageOf(system, epoch) === node.lineage
+  if (executed !== undefined) return executed.server === node.position.executed?.server
+  return epoch !== undefined && lineageOf(system, epoch) === node.position.lineage
 }

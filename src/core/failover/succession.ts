@@ -114,7 +114,7 @@ export class Succession implements Evidence {
     for (const claim of this.claims.all) if (isNew(claim) && !hasReason(claim)) this.#noteStray(claim)
     const standbys = standbysOf(this.nodes)
     for (const claim of this.claims.all) {
-      if (!claim.isToOutbid || standbys.some(({ observedAt }) => observedAt < claim.since)) continue
+      if (!claim.isToOutbid || standbys.some(({ health }) => health.observedAt < claim.since)) continue
       claim.isToOutbid = false
       if (!hasReason(claim)) outbid(this.inUse!, [claim])
     }
@@ -129,7 +129,8 @@ export class Succession implements Evidence {
   decide(): Choice {
     const previous = this.inUse
     // A primary that has become a standby is in use no more.
-    if (this.appointed === undefined && previous?.node.reachable && previous.node.role !== 'primary') this.inUse = undefined
+    if (this.appointed === undefined && previous?.node.health.reachable && previous.node.role !== 'primary')
+      this.inUse = undefined
     const { nodes, claims, inUse, appointed, hasRested } = this
     this.choice = choosePrimary({ nodes, claims, inUse, appointed, hasRested })
     this.#apply(this.choice, previous)
@@ -176,8 +177,9 @@ export class Succession implements Evidence {
 function outbid(claim: Claim, rivals: readonly Claim[], known?: readonly Node[]): void {
   // A server with GTIDs stores no decisions, so no other process would learn of this one.
   if (claim.seen.executed !== undefined && known === undefined) return
-  const others = [...rivals.filter(({ node }) => node !== claim.node), ...(known ?? []).filter(node => node !== claim.node)]
-  const most = Math.max(-1, ...others.map(({ decided }) => decided))
+  const claimed = rivals.filter(({ node }) => node !== claim.node).map(({ decided }) => decided)
+  const stored = (known ?? []).filter(node => node !== claim.node).map(({ position }) => position.decided)
+  const most = Math.max(-1, ...claimed, ...stored)
   const isNewChoice = known !== undefined && most >= 0 && operatorRankOf(claim.decided) <= operatorRankOf(most)
   if (isNewChoice) claim.decided = nextOperatorDecision(most)
   else if (claim.decided <= most) claim.decided = most + 1

@@ -78,7 +78,7 @@ export class SystemCheck {
   #switchBack(): ReadonlyMap<Node, Observation> | undefined {
     if (this.#provisional === undefined) return undefined
     const { former, silent } = this.#provisional
-    const answering = this.#members.nodes.filter(node => node.reachable && this.#answers.has(node))
+    const answering = this.#members.nodes.filter(node => node.health.reachable && this.#answers.has(node))
     const answers = new Map(answering.map(node => [node, this.#answers.get(node)!]))
     const witness = silent.find(node => answers.get(node)?.system === former)
     if (witness === undefined) return undefined
@@ -96,15 +96,15 @@ export class SystemCheck {
 
     const answers = new Map<Node, Observation>()
     for (const node of nodes) {
-      const seen = node.reachable ? this.#answers.get(node) : undefined
-      const abstains = seen === undefined ? node.unanswered >= SILENT_AFTER : isRefusingReplica(seen)
+      const seen = node.health.reachable ? this.#answers.get(node) : undefined
+      const abstains = seen === undefined ? node.health.unanswered >= SILENT_AFTER : isRefusingReplica(seen)
       if (seen?.system === next.system) answers.set(node, seen)
       else if (!abstains || node === leader || node === inUse || this.#objections.get(node) === next.system) return undefined
     }
 
     // A server without a volume is a new system after each of its starts.
     const former = this.former ?? this.system
-    const silent = nodes.filter(node => !node.reachable)
+    const silent = nodes.filter(node => !node.health.reachable)
     this.#provisional = former === undefined || former === next.system || silent.length === 0 ? undefined : { former, silent }
     this.system = next.system
     return answers
@@ -122,7 +122,7 @@ export class SystemCheck {
 
     const { system } = seen
     if (system === this.system) return undefined
-    if (this.#members.primary?.refusal !== undefined)
+    if (this.#members.primary?.health.refusal !== undefined)
       return { reason: 'cannot be compared with a primary that reports no positions' }
 
     return {
@@ -131,7 +131,7 @@ export class SystemCheck {
   }
 
   /** The configured primary, if this answer counts for nothing until that server has answered. */
-  #awaitedPrimary(node: Node, { role, epoch, executed, decided = node.decided }: Observation): Node | undefined {
+  #awaitedPrimary(node: Node, { role, epoch, executed, decided = node.position.decided }: Observation): Node | undefined {
     const { nodes, appointed } = this.#members
     const isChosen = node === appointed || decided > 0
     if (this.#hasConfiguredAnswered || role !== 'primary' || (epoch ?? FIRST_TIMELINE_ID) > FIRST_TIMELINE_ID || isChosen)

@@ -18,7 +18,8 @@ const FOLLOWED = {
 export function whyNoPrimary(refusal: NoPrimaryReason): string {
   switch (refusal.kind) {
     case 'not-ready': {
-      const { id, reachable, role, problem } = refusal.node
+      const { id, role, problem } = refusal.node
+      const { reachable } = refusal.node.health
       if (reachable && role === 'primary' && problem !== undefined)
         return `${id} was chosen as the primary, but cannot be used, so all writes fail: it ${problem.reason}`
       return `${id} was chosen as the primary, but ${reachable ? 'does not accept writes' : 'cannot be reached'}, so all writes fail. Promote or start it, or choose another server.`
@@ -42,8 +43,8 @@ export function whyNoPrimary(refusal: NoPrimaryReason): string {
     }
     case 'split-brain': {
       const { node } = refusal.writers[0]!
-      const repoint = node.executed ? '' : 'point the standbys at the right one, '
-      return `${namesOf(refusal.writers)} accept writes, and ${FOLLOWED[refusal.followed]}: Tidemark cannot determine which is the primary, so none is used (split brain). Make the wrong one a ${node.executed ? 'read-only replica' : 'standby'}, ${repoint}or ${howToChoose(node)}`
+      const repoint = node.position.executed ? '' : 'point the standbys at the right one, '
+      return `${namesOf(refusal.writers)} accept writes, and ${FOLLOWED[refusal.followed]}: Tidemark cannot determine which is the primary, so none is used (split brain). Make the wrong one a ${node.position.executed ? 'read-only replica' : 'standby'}, ${repoint}or ${howToChoose(node)}`
     }
   }
 }
@@ -58,7 +59,7 @@ export function whyRefused({ node, timelineId, isStray }: Claim, choice: Choice,
   if (chosen !== undefined) return `accepts writes, but ${chosen.id} was chosen as the primary. It receives no queries.`
   if (inUse === undefined) return 'accepts writes, but Tidemark does not know yet whether it is the primary'
 
-  if (node.executed !== undefined && (isStray || timelineId <= inUse.timelineId)) {
+  if (node.position.executed !== undefined && (isStray || timelineId <= inUse.timelineId)) {
     const what = isStray ? 'is a stray: it was promoted while' : 'accepts writes, as an old primary would, although'
     return `${what} ${inUse.node.id} is the primary (split brain), and receives no queries. Make it a read-only replica. If it should be the primary, point the replicas at it.`
   }
@@ -77,12 +78,14 @@ export function whyRefused({ node, timelineId, isStray }: Claim, choice: Choice,
   )
 }
 
-function howToChoose({ executed }: Node): string {
-  return executed === undefined ? 'run: npx --no tidemark use-primary NAME URL…' : 'point the replicas at the new primary'
+function howToChoose({ position }: Node): string {
+  return position.executed === undefined
+    ? 'run: npx --no tidemark use-primary NAME URL…'
+    : 'point the replicas at the new primary'
 }
 
 function namesOf(writers: readonly Claim[]): string {
   return writers
-    .map(({ node, timelineId }) => (node.executed === undefined ? `${node.id} (timeline ${timelineId})` : node.id))
+    .map(({ node, timelineId }) => (node.position.executed === undefined ? `${node.id} (timeline ${timelineId})` : node.id))
     .join(' and ')
 }

@@ -46,7 +46,7 @@ test('a position leaves out 200 old source UUIDs, but not one that a replica lac
   expect(cluster.positionOf(primary)?.entries).toEqual([{ lineage: cluster.lineage, offset: 7n }])
   says('c', { ...old, 'old-9': 4, a: 7 }, 'a')
   expect(cluster.positionOf(primary)?.entries).toHaveLength(2)
-  expect(cluster.node('c').hasApplied(cluster.lineage!, 7n)).toBe(false)
+  expect(cluster.node('c').position.hasApplied(cluster.lineage!, 7n)).toBe(false)
 })
 
 test('a replica counts only while it has what the primary has inherited', () => {
@@ -55,7 +55,7 @@ test('a replica counts only while it has what the primary has inherited', () => 
   /** By the replica's remembered position, and by this answer alone, as behind a balanced address. */
   const counts = (old: number, beyondGaps?: Numbers) => {
     const seen = says('b', { old, a: 7 }, 'a', 1, beyondGaps)
-    return [cluster.node('b').hasApplied(cluster.lineage!, 7n), cluster.proves(seen, cluster.reached.entries)]
+    return [cluster.node('b').position.hasApplied(cluster.lineage!, 7n), cluster.proves(seen, cluster.reached.entries)]
   }
   expect(counts(3, { old: 5 })).toEqual([false, false])
   expect(counts(5)).toEqual([true, true])
@@ -64,7 +64,7 @@ test('a replica counts only while it has what the primary has inherited', () => 
   const seen = says('b', { old: 5, a: 7 }, 'a')
   const executed = { ...seen.executed!, applied: vector({ old: 4, a: 7 }) }
   cluster.observe(cluster.node('b'), { ...seen, incarnation: 'b2', executed })
-  expect(cluster.node('b').hasApplied(cluster.lineage!, 7n)).toBe(false)
+  expect(cluster.node('b').position.hasApplied(cluster.lineage!, 7n)).toBe(false)
 })
 
 test.each(['a', 'b'])('after a failover, a replica counts only when it has the inherited commits of %s', uuid => {
@@ -77,9 +77,9 @@ test.each(['a', 'b'])('after a failover, a replica counts only when it has the i
   dies('a')
   says('b', all)
   says('c', { ...all, [uuid]: 4 }, 'b')
-  expect([cluster.primary?.id, cluster.node('c').lineage]).toEqual(['b', undefined])
+  expect([cluster.primary?.id, cluster.node('c').position.lineage]).toEqual(['b', undefined])
   says('c', all, 'b')
-  expect(cluster.node('c').lineage).toBe(cluster.lineage)
+  expect(cluster.node('c').position.lineage).toBe(cluster.lineage)
 })
 
 test('a replica has diverged only if a later snapshot of the primary lacks its GTIDs', () => {
@@ -141,7 +141,7 @@ test("a silent replica's source from an earlier term does not make a stray the p
 
 test('a commit with too small a number suspends the replicas, until the next snapshot of the primary decides', () => {
   const { cluster, says, now } = servers()
-  const counts = () => cluster.node('b').hasApplied(cluster.lineage!, 1n)
+  const counts = () => cluster.node('b').position.hasApplied(cluster.lineage!, 1n)
   const early = now()
   says('a', { a: 40 })
   const seen = says('b', { a: 40 }, 'a')
@@ -176,9 +176,9 @@ function lateCommit(hidesGaps: boolean) {
 test.each([false, true])('a replica that lacked a late commit serves only if its numbers show gaps (hidden: %s)', hidesGaps => {
   const { cluster, says } = lateCommit(hidesGaps)
   const b = cluster.node('b')
-  expect([b.usable, b.hasApplied(cluster.lineage!, 6n)]).toEqual([!hidesGaps, !hidesGaps])
+  expect([b.usable, b.position.hasApplied(cluster.lineage!, 6n)]).toEqual([!hidesGaps, !hidesGaps])
   says('b', { a: 9, b: 8 }, 'a', 2)
-  expect(b.hasApplied(cluster.lineage!, 6n)).toBe(true)
+  expect(b.position.hasApplied(cluster.lineage!, 6n)).toBe(true)
 })
 
 test('if a server with a hidden gap is promoted, the commits from the gap on are possibly lost', () => {

@@ -74,9 +74,7 @@ export class GtidTracker {
     const { executed } = seen
     if (node.balanced) return
 
-    if (node.executed !== undefined && executed.source !== node.executed.source) node.pointedAt = seen.sentAt
-    if (executed.source !== node.executed?.source) node.sourceSince = seen.receivedAt
-    node.executed = executed
+    node.position.noteGtids(executed, seen)
     // A server that takes writes is compared, too: it may be a replica again later.
     const isSame = (each: ReplicaGtids | undefined) => each?.seen.executed.server === executed.server
     const known = [this.#replicas.get(node), this.#byIncarnation.get(seen.incarnation)].find(isSame)
@@ -85,9 +83,9 @@ export class GtidTracker {
     this.#keep(node, known ?? new ReplicaGtids(seen))
     for (const each of this.#nodes) this.#replicas.get(each)?.noteLostGtids(seen)
     if (seen.role === 'primary') for (const uuid of executed.own) if (!this.#written.has(uuid)) this.#written.set(uuid, 0n)
-    node.lineage = writesOf(seen)
-    node.applied = node.lineage === undefined ? undefined : numberIn(executed.highest, executed.own[0]!)
-    node.origins = undefined
+    const timeline = writesOf(seen)
+    const applied = timeline === undefined ? undefined : numberIn(executed.highest, executed.own[0]!)
+    node.position.credit(timeline, applied, undefined)
   }
 
   /** Takes in the newest answer of the server that is used as the primary. Returns its lineage. */
@@ -106,7 +104,7 @@ export class GtidTracker {
     for (const uuid of seen.executed.own) this.#written.set(uuid, numberIn(seen.executed.applied, uuid))
     // The primary defines which commit a GTID names. So forget any divergence from its time as a replica.
     this.#keep(node, new ReplicaGtids(seen))
-    node.origins = this.term!.uuids
+    node.position.credit(node.position.lineage, node.position.applied, this.term!.uuids)
     return this.term!.lineage
   }
 
@@ -135,9 +133,8 @@ export class GtidTracker {
     replica.compare(term, this.#isErrant)
     const { seen } = replica
     const isTrusted = replica.isTrusted && !this.#suspectsReset && this.#gapOf(node) === undefined
-    node.lineage = isTrusted ? term.lineage : undefined
-    node.applied = isTrusted ? numberIn(seen.executed.applied, term.uuids.get(term.lineage)!) : undefined
-    node.origins = isTrusted ? term.uuids : undefined
+    if (isTrusted) node.position.credit(term.lineage, numberIn(seen.executed.applied, term.uuids.get(term.lineage)!), term.uuids)
+    else node.position.credit(undefined, undefined, undefined)
   }
 
   /** Why a replica must not be used, by the last comparison. */
@@ -166,7 +163,7 @@ export class GtidTracker {
     const incarnationHash = incarnationPart(lineage)
     if (offset !== 0n || incarnationHash === this.term!.incarnationHash) return false
     return this.#nodes.some(
-      ({ reachable, incarnation }) => reachable && incarnationPart(lineageIn('', incarnation!)) === incarnationHash,
+      ({ health, incarnation }) => health.reachable && incarnationPart(lineageIn('', incarnation!)) === incarnationHash,
     )
   }
 
@@ -181,8 +178,8 @@ export class GtidTracker {
     if (term === undefined || term.last.sentAt < since) return
     // An incarnation that still takes writes is no former one.
     const writing = this.#nodes
-      .filter(node => node.role === 'primary' && node.reachable)
-      .map(node => incarnationPart(node.lineage ?? ''))
+      .filter(node => node.role === 'primary' && node.health.reachable)
+      .map(node => incarnationPart(node.position.lineage ?? ''))
     for (const { lineage } of entries) if (!writing.includes(incarnationPart(lineage))) this.#former.confirm(lineage, term)
   }
 
@@ -196,7 +193,7 @@ export class GtidTracker {
     if (uuid === undefined || !this.#isInheritedByAll(uuid, offset)) return { lineage: renamed, offset }
     // The first commit of this term stands for the inherited commits. So a later failover that loses them is still noticed.
     const next = numberIn(term.first.executed.highest, term.uuids.get(term.lineage)!) + 1n
-    const stands = this.#nodes.every(node => !this.#isUsableReplica(node) || node.hasApplied(term.lineage, next))
+    const stands = this.#nodes.every(node => !this.#isUsableReplica(node) || node.position.hasApplied(term.lineage, next))
     return stands && next <= (this.#log.newest ?? 0n) ? { lineage: term.lineage, offset: next } : { lineage: renamed, offset }
   }
 
@@ -297,17 +294,17 @@ export class GtidTracker {
   #isInheritedByAll(uuid: string, number: bigint): boolean {
     const { term } = this
     if (term === undefined || term.isOwn(uuid) || numberIn(term.first.executed.applied, uuid) < number) return false
-    return this.#nodes.every(node => !this.#isUsableReplica(node) || numberIn(node.executed!.applied, uuid) >= number)
+    return this.#nodes.every(node => !this.#isUsableReplica(node) || numberIn(node.position.executed!.applied, uuid) >= number)
   }
 
   /** Whether this incarnation's GTIDs name the same commits as the primary's. The server may be behind a balanced address. */
   #isTrusted(incarnation: string): boolean {
-    const node = this.#nodes.find(each => each.executed !== undefined && each.incarnation === incarnation)
-    return node === undefined ? this.term!.reusedUuids.length === 0 : node.lineage === this.term!.lineage
+    const node = this.#nodes.find(each => each.position.executed !== undefined && each.incarnation === incarnation)
+    return node === undefined ? this.term!.reusedUuids.length === 0 : node.position.lineage === this.term!.lineage
   }
 
-  #isUsableReplica({ role, usable, executed }: Node): boolean {
-    return role === 'replica' && usable && executed !== undefined
+  #isUsableReplica({ role, usable, position }: Node): boolean {
+    return role === 'replica' && usable && position.executed !== undefined
   }
 
   /**

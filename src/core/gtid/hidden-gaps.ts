@@ -29,7 +29,8 @@ export class HiddenGaps {
   /** Records that a server has become the primary. `extra`: its GTIDs that the previous primary lacked. */
   succeed({ executed, incarnation: own }: GtidSnapshot, extra: Vector, nodes: readonly Node[]): void {
     if (executed.hidesGaps !== true) return
-    for (const { incarnation, executed: theirs } of nodes) {
+    for (const { incarnation, position } of nodes) {
+      const theirs = position.executed
       if (theirs === undefined || incarnation === undefined || incarnation === own) continue
       const lacked = [...extra].filter(([uuid, number]) => numberIn(theirs.applied, uuid) < number)
       const gaps = lacked.map(([uuid]) => [uuid, numberIn(theirs.applied, uuid)] as const)

@@ -147,7 +147,7 @@ export class PositionQueries<L extends Lease, N extends EngineNode<L>> {
     if (primary !== cluster.primary || lineage !== cluster.lineage) return undefined
 
     // A read waits for a replica as long as the primary would take. One slow poll must not raise that for a whole chain of reads.
-    primary.noteLatency(seen.receivedAt - seen.sentAt)
+    primary.health.noteLatency(seen.receivedAt - seen.sentAt)
 
     const known = this.#known
     const isSameLog = known?.lineage === lineage && known.incarnation === incarnation

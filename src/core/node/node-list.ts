@@ -48,8 +48,7 @@ export class NodeList {
   protected setProblem(node: Node, problem: NodeProblem | undefined): void {
     const usable = problem === undefined
     if (node.usable === usable && node.problem?.reason === problem?.reason) return
-    node.usable = usable
-    node.problem = problem
+    node.setProblem(problem)
     publish('tidemark:node', () => ({ db: this.name, node: node.id, usable, ...problem }))
   }
 

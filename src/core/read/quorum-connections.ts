@@ -76,7 +76,7 @@ export class QuorumConnections<L extends Lease, N extends EngineNode<L> = Engine
 
   /** Whether only the queues of responsive servers have held the read since the time `since`. */
   isOnlyQueued(awaited: ReadonlySet<Node>, since: number): boolean {
-    return [...awaited].every(node => this.#mayQueueAt(node) && node.usable && node.observedAt >= since)
+    return [...awaited].every(node => this.#mayQueueAt(node) && node.usable && node.health.observedAt >= since)
   }
 
   #mayQueueAt(node: Node): boolean {

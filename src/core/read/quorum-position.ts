@@ -50,10 +50,10 @@ export async function proveTimeline(
 ): Promise<Position> {
   const { lineage } = cluster
   const { applied, incarnation } = seen
-  const wasSeenFollowing = node.role === 'replica' && node.incarnation === incarnation && node.lineage === lineage
+  const wasSeenFollowing = node.role === 'replica' && node.incarnation === incarnation && node.position.lineage === lineage
   if (lineage === undefined || applied === undefined || !wasSeenFollowing)
     throw new UnprovenPosition(`this process has not seen ${node.id} replicate from the primary since either was started`)
-  if (node.hasApplied(lineage, applied)) return Position.at(lineage, applied)
+  if (node.position.hasApplied(lineage, applied)) return Position.at(lineage, applied)
 
   const newest = await server.newestTimeline?.(incarnation).catch((cause: Error) => {
     throw new UnprovenPosition(`the timeline of ${node.id} could not be read (${cause.message})`, { cause })

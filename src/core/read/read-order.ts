@@ -96,7 +96,7 @@ export class ReadOrder<L extends Lease, N extends EngineNode<L>> {
     const { fence, ladder, signal } = walk.request
 
     // The read will most likely run on this replica, so it counts towards its load during the wait.
-    source.node.noteWorkStarted()
+    source.node.load.noteWorkStarted()
     try {
       const startedAt = context.clock.now()
       const raised = await this.#callers.raise(ofCaller, source, fence, signal)
@@ -104,7 +104,7 @@ export class ReadOrder<L extends Lease, N extends EngineNode<L>> {
 
       return { fence: raised ?? (await untilAborted(Promise.resolve(latest.of(session, options, ladder)), signal)) }
     } finally {
-      source.node.noteWorkEnded()
+      source.node.load.noteWorkEnded()
     }
   }
 }

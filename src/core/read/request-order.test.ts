@@ -159,7 +159,7 @@ describe('under steady writes, with the first read on the primary,', () => {
     const waits = []
     for (let reads = 0; reads < 4; reads++) {
       await during(() => db.session().write([['k', '1']]))
-      Object.assign(db.core.cluster.node('b'), { lagMs: 50, replayRate: undefined })
+      Object.assign(db.core.cluster.node('b').replay, { lagMs: 50, rate: undefined })
       const { node, waitedMs } = await read(page)
       if (waitedMs! > 50) waits.push(node)
       await pass(150)

@@ -239,7 +239,7 @@ export class RequestRead {
   async #queryIfDue(replica: Node, ceiling: Ceiling, signal: AbortSignal | undefined): Promise<void> {
     const { clock, cluster } = this.#context
     const { bookmark } = this.#read
-    bookmark.lagMs = Math.max(bookmark.lagMs, replica.lagMs)
+    bookmark.lagMs = Math.max(bookmark.lagMs, replica.replay.lagMs)
 
     const limitMs = this.#waitLimitMs(replica)
     const mayHaveArrived = replica.balanced || !cluster.isBehind(replica)
@@ -268,7 +268,7 @@ export class RequestRead {
     const startedAt = clock.now()
     if (startedAt < bookmark.waitsFrom) return
 
-    bookmark.lagMs = replica.lagMs
+    bookmark.lagMs = replica.replay.lagMs
     await this.#callers.wait(bookmark, replica, ceiling, signal, startedAt < bookmark.longWaitsFrom ? MAX_WAIT_MS : LONG_WAIT_MS)
 
     const now = clock.now()
@@ -286,7 +286,7 @@ export class RequestRead {
     const streamsElsewhere = [...streams].some(({ node }) => node !== replica)
     if (replica.balanced || streamsElsewhere) return 0
 
-    const isLong = readingMs >= MAX_WAIT_MS || (run > SHORT_PAGE_READS && readingMs >= Math.max(lagMs, replica.lagMs))
+    const isLong = readingMs >= MAX_WAIT_MS || (run > SHORT_PAGE_READS && readingMs >= Math.max(lagMs, replica.replay.lagMs))
     // The lag alone would leave no time for the poll that reports the arrival.
     return isLong ? Math.min(MAX_WAIT_MS, 2 * readingMs) : 0
   }
@@ -309,6 +309,6 @@ export class RequestRead {
     const { cluster } = this.#context
     const position = this.#callers.positionOf(ceiling)
     const hasIt = (node: Node) => (position === undefined ? !cluster.isBehind(node) : opens({ kind: 'at', ...position }, node))
-    return cluster.nodes.some(node => isReadable(node, undefined) && (hasIt(node) || node.lagMs < this.#waitLimitMs(node)))
+    return cluster.nodes.some(node => isReadable(node, undefined) && (hasIt(node) || node.replay.lagMs < this.#waitLimitMs(node)))
   }
 }

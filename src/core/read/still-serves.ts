@@ -9,7 +9,7 @@ import type { Rung } from '../routing/ladder.js'
 /** Whether the node may still serve the read, on this very connection. The node may have changed since the router chose it. */
 export function stillServes(cluster: Cluster, node: Node, lease: Lease, rung: Rung, fence: Fence): boolean {
   // A silent primary serves a read on any connection that it would take a write on.
-  if (node === cluster.primary && !node.reachable)
+  if (node === cluster.primary && !node.health.reachable)
     return lease.incarnation === node.incarnation && lease.writes === cluster.lineage
 
   const hasRestarted = !node.balanced && lease.incarnation !== node.incarnation

@@ -143,7 +143,9 @@ function whyNoReplica({ cluster }: Router, fence: Fence, step: Step): string {
 
 function describePosition(node: Node): string {
   if (node.balanced) return 'several servers behind one address, checked on each connection'
-  return node.applied === undefined ? 'at an unknown position' : `at ${readablePosition(`${node.lineage}@${node.applied}`)}`
+  return node.position.applied === undefined
+    ? 'at an unknown position'
+    : `at ${readablePosition(`${node.position.lineage}@${node.position.applied}`)}`
 }
 
 function describeFence(fence: Fence): string {

@@ -26,7 +26,9 @@ function world(known: Readonly<Record<string, Known>>, region?: string): Cluster
   for (const [id, { applied, latencyMs, lagMs = 0, inFlight = 0 }] of Object.entries(known)) {
     const node = cluster.node(id)
     cluster.observe(node, answer(id === 'p' ? 'primary' : 'replica', applied ?? 100, 0))
-    Object.assign(node, { latencyMs, lagMs, inFlight })
+    Object.assign(node.health, { latencyMs })
+    Object.assign(node.replay, { lagMs })
+    Object.assign(node.load, { inFlight })
   }
   return cluster
 }
@@ -66,7 +68,7 @@ describe('fastest', () => {
     cluster.node('p').connectionsFor = () => 10
     expect(node(cluster, at(100))).toBe('p')
     expect(node(cluster, at(100), { fallbacksInFlight: 9 })).toEqual({ kind: 'wait', budgetMs: 10 })
-    cluster.node('p').inFlight = 10
+    Object.assign(cluster.node('p').load, { inFlight: 10 })
     expect(node(cluster, at(100))).toEqual({ kind: 'wait', budgetMs: 11 })
   })
 

@@ -89,7 +89,7 @@ function waitIfSooner(situation: Situation, other: Node | undefined): Step {
   const isSooner = (node: Node) => {
     if (!isReadable(node, excluded) || node.balanced || (other !== undefined && !isNear(node, cluster))) return false
     // It takes one more round trip to learn that the replica has caught up.
-    const waitMs = cluster.expectedWaitMs(node, fence.lineage, fence.offset, now, fence.others) + node.latencyMs
+    const waitMs = cluster.expectedWaitMs(node, fence.lineage, fence.offset, now, fence.others) + node.health.latencyMs
     return waitMs + expectedAnswerMs(node, situation) < otherMs
   }
   if (!cluster.nodes.some(isSooner)) return undefined
@@ -104,7 +104,7 @@ function waitIfSooner(situation: Situation, other: Node | undefined): Step {
  * slow down the server, the round trip shows it.
  */
 function expectedAnswerMs(node: Node, { cluster, fallbacksInFlight }: Situation): number {
-  const { inFlight, latencyMs, weight } = node
+  const { inFlight } = node.load
   const hasFreeConnection = node === cluster.primary && inFlight < (node.connectionsFor() ?? 0)
-  return latencyMs * (1 + (hasFreeConnection ? fallbacksInFlight : inFlight) / weight)
+  return node.health.latencyMs * (1 + (hasFreeConnection ? fallbacksInFlight : inFlight) / node.weight)
 }

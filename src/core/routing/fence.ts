@@ -64,8 +64,10 @@ const PRIMARY_FENCE: Fence = Object.freeze({ kind: 'primary' })
 /** Whether the known position of `node` proves that it satisfies the fence. */
 export function opens(fence: Fence, node: Node): boolean {
   if (fence.kind !== 'at') return fence.kind === 'none'
-  if (!admits(fence, node) || !node.hasApplied(fence.lineage, fence.offset)) return false
-  return fence.others === undefined || fence.others.entries.every(({ lineage, offset }) => node.hasApplied(lineage, offset))
+  if (!admits(fence, node) || !node.position.hasApplied(fence.lineage, fence.offset)) return false
+  return (
+    fence.others === undefined || fence.others.entries.every(({ lineage, offset }) => node.position.hasApplied(lineage, offset))
+  )
 }
 
 /** Whether the fence's position is enough on this node. With commit wait, a replica must be in sync, and not have restarted. */

@@ -10,7 +10,8 @@ import type { ReadRequest } from './walk.js'
 function hasSlot({ size, inFlight }: { size?: number; inFlight: number }, own: Partial<ReadRequest> = {}): boolean {
   const cluster = clusterAt(0, 0)
   const clock = new VirtualClock()
-  Object.assign(cluster.primary!, { inFlight, connectionsFor: () => size })
+  Object.assign(cluster.primary!.load, { inFlight })
+  cluster.primary!.connectionsFor = () => size
   const request = { fence: NO_FENCE, ladder: DEFAULT_LADDER, guarantee: undefined, ...own }
   const router = new Router(cluster, new WaitingRoom(cluster, clock), clock)
   return router.moves.slots.rungWithFreeSlot(request, router.situation(request)) !== undefined

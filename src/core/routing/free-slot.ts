@@ -43,7 +43,7 @@ export class MovedSlots {
     if (isForReplicasOnly(request) || primary?.usable !== true || this.#taken >= maxMovedTo(primary)) return undefined
 
     const size = poolSizeOf(primary)
-    const free = primary.freeConnections() ?? size - primary.inFlight
+    const free = primary.freeConnections() ?? size - primary.load.inFlight
     if (free < (size === 1 && !isUncounted ? 1 : 2)) return undefined
 
     const forPrimary = { ...situation, needsPrimary: true }

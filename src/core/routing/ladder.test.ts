@@ -204,14 +204,14 @@ describe('replica', () => {
       ],
       'eu',
     )
-    cluster.node('far').noteLatency(100)
-    cluster.node('near').inFlight = 2
-    cluster.node('far').inFlight = 1
+    cluster.node('far').health.noteLatency(100)
+    Object.assign(cluster.node('near').load, { inFlight: 2 })
+    Object.assign(cluster.node('far').load, { inFlight: 1 })
     for (let turn = 0; turn < 3; turn++) expect(pick(cluster, { turn })).toBe('near')
     const same = equalReplicas([{ id: 'a' }, { id: 'b' }])
-    same.node('b').noteLatency(100)
-    same.node('a').inFlight = 2
-    same.node('b').inFlight = 1
+    same.node('b').health.noteLatency(100)
+    Object.assign(same.node('a').load, { inFlight: 2 })
+    Object.assign(same.node('b').load, { inFlight: 1 })
     for (let turn = 0; turn < 3; turn++) expect(pick(same, { turn })).toBe('b')
   })
 
@@ -220,24 +220,24 @@ describe('replica', () => {
       { id: 'light', weight: 1 },
       { id: 'heavy', weight: 3 },
     ])
-    for (let turn = 0; turn < 40; turn++) cluster.node(pick(cluster, { turn })).inFlight++
-    expect([cluster.node('light').inFlight, cluster.node('heavy').inFlight]).toEqual([10, 30])
+    for (let turn = 0; turn < 40; turn++) cluster.node(pick(cluster, { turn })).load.noteWorkStarted()
+    expect([cluster.node('light').load.inFlight, cluster.node('heavy').load.inFlight]).toEqual([10, 30])
   })
 
   test('prefers the own region before latency', () => {
     const cluster = equalReplicas([{ id: 'us', region: 'us' }, { id: 'eu', region: 'eu' }, { id: 'none' }], 'eu')
-    cluster.node('us').latencyMs = 1
-    cluster.node('eu').latencyMs = 90
+    Object.assign(cluster.node('us').health, { latencyMs: 1 })
+    Object.assign(cluster.node('eu').health, { latencyMs: 90 })
     for (let turn = 0; turn < 4; turn++) expect(pick(cluster, { turn })).toBe('eu')
   })
 
   test('then prefers the nearest; latencies within a quarter count as equal', () => {
     const cluster = equalReplicas([{ id: 'a' }, { id: 'b' }])
-    cluster.node('a').latencyMs = 10
-    cluster.node('b').latencyMs = 7
+    Object.assign(cluster.node('a').health, { latencyMs: 10 })
+    Object.assign(cluster.node('b').health, { latencyMs: 7 })
     const picked = () => new Set(Array.from({ length: 6 }, (_, turn) => pick(cluster, { turn })))
     expect(picked()).toEqual(new Set(['b']))
-    cluster.node('b').latencyMs = 9
+    Object.assign(cluster.node('b').health, { latencyMs: 9 })
     expect(picked()).toEqual(new Set(['a', 'b']))
   })
 
@@ -252,14 +252,14 @@ describe('replica', () => {
 describe('wait', () => {
   test('is skipped when no replica is expected to catch up in time', () => {
     const cluster = clusterAt(100, 50)
-    cluster.node('r1').lagMs = 200
+    Object.assign(cluster.node('r1').replay, { lagMs: 200 })
     expect(take(wait({ budgetMs: 50 }), cluster, at(100))).toBe('vain')
     expect(take(wait({ budgetMs: 250 }), cluster, at(100))).toBe('wait')
   })
 
   test('one replica that is expected in time is enough, unless it is excluded', () => {
     const cluster = clusterAt(100, 50, 50)
-    cluster.node('r1').lagMs = 200
+    Object.assign(cluster.node('r1').replay, { lagMs: 200 })
     expect(take(wait(), cluster, at(100))).toBe('wait')
     expect(take(wait(), cluster, at(100), { excluded: new Set([cluster.node('r2')]) })).toBe('vain')
   })

@@ -76,10 +76,10 @@ export class Moves {
       return stop
     }
 
-    if (statement === undefined || replica.inFlight < ROOM_WITHOUT_POOL) return undefined
+    if (statement === undefined || replica.load.inFlight < ROOM_WITHOUT_POOL) return undefined
     const decision = replica.readTimes.decide(statement, now)
     if (decision === 'stay') return undefined
-    return this.fromOverloaded(walk, rung, replica, decision === 'probe' ? replica.lagMs + PROBE_MARGIN_MS : DECISION_MS)
+    return this.fromOverloaded(walk, rung, replica, decision === 'probe' ? replica.replay.lagMs + PROBE_MARGIN_MS : DECISION_MS)
   }
 
   /** The rung with a free slot on the primary, if `rung` has found only a stuck replica for the read. Changes nothing. */

@@ -37,7 +37,10 @@ export function notServed(walk: Walk, cluster: Cluster): NotServedError {
   const why = whyNotPrimary(walk, cluster) + (ofQuorum === undefined ? '' : `, and a quorum cannot serve it because ${ofQuorum}`)
   const required = requiredBy(walk.request.fence)
   const nodes = cluster.nodes.map(node => {
-    const where = node.lineage === undefined ? 'position not known' : `at ${readablePosition(`${node.lineage}@${node.applied}`)}`
+    const where =
+      node.position.lineage === undefined
+        ? 'position not known'
+        : `at ${readablePosition(`${node.position.lineage}@${node.position.applied}`)}`
     return `${node.id}: ${node.usable ? `${node.role}, ${where}` : node.problem?.reason}`
   })
   return new NotServedError(required, nodes, walk.waitedMs, { cause: walk.lastCause, why })
@@ -56,7 +59,7 @@ function whyNotPrimary({ request, excluded, primaryCause, reroutes, isLastResort
   if (excluded?.has(primary)) return `${subject} failed to run it${failure}`
   if (fence.kind === 'at' && isLater(fence.lineage, cluster.lineage))
     return `${subject} was replaced, and its successor cannot be reached`
-  if (!primary.usable) return `${subject} ${primary.reachable ? 'cannot be used' : 'does not respond'}`
+  if (!primary.usable) return `${subject} ${primary.health.reachable ? 'cannot be used' : 'does not respond'}`
   return `${subject} is busy, and had no free slot within the limits maxInFlight and turnMs`
 }
 

@@ -108,7 +108,7 @@ export class Overload {
 
   /** Call it before a read is sent to `replica`. */
   endIfIdle(replica: Node): void {
-    if (replica.inFlight > 0 || !this.#provenAt.has(replica)) return
+    if (replica.load.inFlight > 0 || !this.#provenAt.has(replica)) return
     if ((replica.freeConnections() ?? 0) < MIN_IDLE_CONNECTIONS) return
     this.#provenAt.delete(replica)
     this.#queues.delete(replica)
@@ -139,7 +139,7 @@ export class Overload {
     return () => {
       const now = this.#clock.now()
       // Distance is not overload.
-      if (node.role === 'replica') node.readTimes.note(statement, now - sentAt - node.latencyMs, now)
+      if (node.role === 'replica') node.readTimes.note(statement, now - sentAt - node.health.latencyMs, now)
       if (left?.readTimes.noteMoved(statement, now - sentAt, now)) this.#noteOverload(left)
     }
   }

@@ -58,7 +58,7 @@ export function isReadable(node: Node, excluded: ReadonlySet<Node> | undefined):
 
 /** Whether the node lacks a write that is older than `maxLagMs`. */
 export function isTooOld(node: Node, maxLagMs: number, cluster: Cluster): boolean {
-  return node.servers.behindMs > maxLagMs || (node.lagMs > maxLagMs && cluster.isBehind(node))
+  return node.servers.behindMs > maxLagMs || (node.replay.lagMs > maxLagMs && cluster.isBehind(node))
 }
 
 /**
@@ -72,10 +72,10 @@ export function isTooOld(node: Node, maxLagMs: number, cluster: Cluster): boolea
 export function isBetter(a: Node, b: Node, region: string | undefined, preferred?: Node): boolean {
   if (region !== undefined && (a.region === region) !== (b.region === region)) return a.region === region
   if (a === preferred || b === preferred) return a === preferred
-  const loadA = (a.inFlight + 1) / a.weight
-  const loadB = (b.inFlight + 1) / b.weight
+  const loadA = (a.load.inFlight + 1) / a.weight
+  const loadB = (b.load.inFlight + 1) / b.weight
   if (loadA !== loadB) return loadA < loadB
   // Round trips that differ by less than a quarter count as equal. Smaller differences are noise, and following
   // them would leave a node without reads.
-  return a.latencyMs < b.latencyMs * 0.75 - 0.25
+  return a.health.latencyMs < b.health.latencyMs * 0.75 - 0.25
 }

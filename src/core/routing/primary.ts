@@ -106,7 +106,7 @@ export function usablePrimary(situation: Situation): Node | undefined {
   const node = cluster.primary
   if (node === undefined || node.role !== 'primary' || excluded?.has(node)) return undefined
   if (!node.usable) {
-    if (node.reachable || !isLastResort) return undefined
+    if (node.health.reachable || !isLastResort) return undefined
     // The session may have written on a successor. Only a poll's answer could rule that out.
     if (fence.kind === 'primary' && fence.position?.entries.some(({ lineage }) => !cluster.isWritten(lineage))) return undefined
   }

@@ -165,7 +165,7 @@ function intersectionError(w: number, r: number, n: number): ConfigurationError 
  * before the primary, near ones before distant ones. Equal ones take turns.
  */
 function inQueryOrder(cluster: Cluster, excluded: ReadonlySet<Node> | undefined, turn: number): Node[] {
-  const nodes = cluster.nodes.filter(node => !excluded?.has(node) && (node.usable || !node.reachable))
+  const nodes = cluster.nodes.filter(node => !excluded?.has(node) && (node.usable || !node.health.reachable))
   const turned = [...nodes.slice(turn % (nodes.length || 1)), ...nodes.slice(0, turn % (nodes.length || 1))]
   const rank = (node: Node) =>
     (node.usable ? 0 : 4) + (node.role === 'primary' ? 2 : 0) + (node.region === cluster.region ? 0 : 1)

@@ -57,7 +57,7 @@ class Bench {
   /** No path may leave anything behind. */
   async expectIdle(): Promise<void> {
     await this.clock.advance(0)
-    expect(this.cluster.nodes.map(node => node.inFlight)).toEqual(this.cluster.nodes.map(() => 0))
+    expect(this.cluster.nodes.map(node => node.load.inFlight)).toEqual(this.cluster.nodes.map(() => 0))
     expect(this.room.size).toBe(0)
     expect(this.clock.pendingTimers).toBe(0)
     const fallbacks: number[] = []
@@ -236,7 +236,7 @@ describe('down the ladder', () => {
     const { attempt, release } = gate()
     const first = ['ann', 'bob'].map(caller => bench.read({ fence: at(95), ladder, by: { caller } }, attempt))
     await expect(bench.read({ fence: at(95), ladder })).rejects.toThrow(NotReadyError)
-    expect(bench.cluster.node('p').inFlight).toBe(2)
+    expect(bench.cluster.node('p').load.inFlight).toBe(2)
     release()
     await Promise.all(first)
     expect((await bench.read({ fence: at(95), ladder })).outcome.node).toBe('p')
@@ -610,7 +610,7 @@ describe('waiting', () => {
 
   test('is skipped at once when it cannot succeed', async () => {
     const bench = new Bench(clusterAt(100, 50))
-    bench.cluster.node('r1').lagMs = 10_000
+    Object.assign(bench.cluster.node('r1').replay, { lagMs: 10_000 })
     expect((await bench.read({ fence: at(95) })).outcome).toMatchObject({ node: 'p', waitedMs: 0 })
   })
 

@@ -69,6 +69,8 @@ export function endAppliedRedirect(floors: RedirectFloors, codec: TokenCodec, { 
   const replicas = nodes.filter(node => node !== primary)
   if (floor === undefined || replicas.length === 0 || replicas.some(node => node.balanced)) return
 
-  const isApplied = replicas.every(node => floor.entries.every(({ lineage, offset }) => node.hasApplied(lineage, offset)))
+  const isApplied = replicas.every(node =>
+    floor.entries.every(({ lineage, offset }) => node.position.hasApplied(lineage, offset)),
+  )
   if (isApplied) floors.endRedirect()
 }

@@ -35,7 +35,7 @@ export function keepLease<L extends Lease, K extends L>(
   inFlight: InFlight<L>,
 ): KeptLease<L, K> {
   const kept = link.keep(lease)
-  node.noteWorkStarted()
+  node.load.noteWorkStarted()
   return { node, lease, kept, use: inFlight.enter(node, kept, false) }
 }
 
@@ -55,7 +55,7 @@ export async function confirmPrimary<L extends Lease, K extends L>(
     if (context.cluster.writable && use.successor === undefined) return connection
     throw new Reroute('unreachable')
   } catch (error) {
-    node.noteWorkEnded()
+    node.load.noteWorkEnded()
     inFlight.leave(use)
     lease.release()
     throw error

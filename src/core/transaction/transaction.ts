@@ -276,7 +276,7 @@ export class Transaction<L extends Lease, K extends L = L> {
 
   /** Gives the connection back. Call it once. `discard`: the connection is closed, not reused. Default false. */
   release(discard = false): void {
-    this.node.noteWorkEnded()
+    this.node.load.noteWorkEnded()
     this.#host.inFlight.leave(this.#use)
     this.#record.letGo()
     this.lease.release(discard || this.#isLost)
@@ -437,7 +437,7 @@ export class Transaction<L extends Lease, K extends L = L> {
   #boundRead({ session }: Step, position: Position | undefined): void {
     if (session === undefined) return
 
-    if (position === undefined) session.causal.sawUnbounded(this.node.lineage)
+    if (position === undefined) session.causal.sawUnbounded(this.node.position.lineage)
     else session.causal.saw(position)
   }
 

@@ -66,7 +66,7 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
 
     session.causal.doubt(lineage, acknowledged)
     session.reportWrite(!isPending)
-    if (node.refusal !== undefined) return undefined
+    if (node.health.refusal !== undefined) return undefined
 
     const storeNeedsPosition = acknowledged && lineage !== undefined && session.isStored
     return storeNeedsPosition ? this.#retryPosition(session, node, lineage) : undefined
@@ -130,7 +130,7 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
     const target = nodes.get(primary)!
     const lease = await target.acquired()
 
-    const expectedTimeline = primary === node && !node.executed ? timeline : undefined
+    const expectedTimeline = primary === node && !node.position.executed ? timeline : undefined
     return positionOfWriter(lease, target, this.#context, expectedTimeline)
   }
 

@@ -181,7 +181,8 @@ export class Connector {
     const own = new AbortController()
     const abort = () => own.abort(signal.reason)
     const { inFlight } = this.#database.executor
-    const { incarnation = '', lineage: writes } = node
+    const { incarnation = '' } = node
+    const writes = node.position.lineage
     const use = inFlight.enter(node, { incarnation, writes, release() {}, cut: abort }, false)
     signal.addEventListener('abort', abort)
     try {

@@ -44,7 +44,7 @@ export class Secrets {
         // The database's encoding lacks a character of the name.
         if (codeOf(error) === '22P05') return undefined
         const isFinal = error instanceof RangeError || /^(?!57)\d[\dA-Z]{4}$/.test(codeOf(error))
-        const waitsOn = !this.#isStrict && error instanceof LateError && this.#primary?.node.reachable === false
+        const waitsOn = !this.#isStrict && error instanceof LateError && this.#primary?.node.health.reachable === false
         if (isFinal || this.#isClosed) throw error
         if (!waitsOn && !(await retry.waitForPrimary('read', undefined))) throw error
       }
@@ -68,7 +68,9 @@ export class Secrets {
   }
 
   get #primary() {
-    return this.#database.nodes.find(({ node }) => node === this.#database.cluster.primary && (node.usable || !node.reachable))
+    return this.#database.nodes.find(
+      ({ node }) => node === this.#database.cluster.primary && (node.usable || !node.health.reachable),
+    )
   }
 
   #connection(): OwnConnection {

@@ -154,9 +154,9 @@ export class ServerConnection implements SocketLease {
   /** The core counts reads on replicas itself. It avoids a primary that has many requests in flight. */
   #noteLoad(): void {
     const load = Number(this.writes !== undefined && !this.isQuiet && !this.isClosed)
-    if (load > this.#load) this.node.noteWorkStarted()
+    if (load > this.#load) this.node.load.noteWorkStarted()
     if (load < this.#load) {
-      this.node.noteWorkEnded()
+      this.node.load.noteWorkEnded()
       this.onRequestEnd?.(!this.isClosed, this.#hasError)
       this.#hasError = false
       this.onRequestEnd = undefined

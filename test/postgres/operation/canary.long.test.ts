@@ -1,6 +1,6 @@
 /** The canary on a real cluster: it sees what a broken fence does, and does no harm when its database cannot answer. */
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test, vi } from 'vitest'
-import { Node } from '../../../src/core/node/node.js'
+import { NodePosition } from '../../../src/core/node/node-position.js'
 import type { CanaryOptions, Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.js'
 import type { CanaryResult, Rung } from '../../../src/index.js'
 import { Position, replica, stale } from '../../../src/index.js'
@@ -113,7 +113,7 @@ test('a fence without effect is a violation on the path of the replica that lack
   database.canary({ everyMs: 100 })
   await seen('replica replica-1')
   await cluster.pause('replica-1')
-  const broken = vi.spyOn(Node.prototype, 'hasApplied').mockReturnValue(true)
+  const broken = vi.spyOn(NodePosition.prototype, 'hasApplied').mockReturnValue(true)
   try {
     await until(() => of('replica replica-1').some(({ violated }) => violated), 'the canary sees it')
     expect(of('primary').filter(({ violated }) => violated)).toEqual([])

@@ -235,7 +235,7 @@ describe.skipIf(pgBouncerMissing)('behind PgBouncer', () => {
     const node = core.cluster.nodes[0]!
 
     await pooler.command('PAUSE')
-    await until(() => node.unanswered > 8 && node.isOnlySlow, 'the pooler counts as slow after many late polls')
+    await until(() => node.health.unanswered > 8 && node.health.isOnlySlow, 'the pooler counts as slow after many late polls')
     await pooler.command('RESUME')
   })
 

@@ -139,7 +139,9 @@ export class Observer {
 
   /** See {@link Surroundings.servers}. */
   get #servers(): readonly string[] | undefined {
-    const servers = this.#context.cluster.nodes.filter(({ balanced }) => !balanced).map(({ executed }) => executed?.server)
+    const servers = this.#context.cluster.nodes
+      .filter(({ balanced }) => !balanced)
+      .map(({ position }) => position.executed?.server)
     return servers.every(server => server !== undefined) ? servers : undefined
   }
 

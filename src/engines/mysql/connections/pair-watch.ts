@@ -165,7 +165,7 @@ export class PairWatch {
 
   get #possiblePartner(): PairPeer | undefined {
     if (this.#context.node.balanced || this.#member!.hasChannel !== true) return undefined
-    return this.#peers.find(({ node }) => node.declaredPrimary && node.unanswered === 0)
+    return this.#peers.find(({ node }) => node.declaredPrimary && node.health.unanswered === 0)
   }
 
   get #mayBecomeActive(): boolean {
@@ -192,7 +192,7 @@ export class PairWatch {
     const mayMatter = ({ pair }: PairPeer) =>
       pair.#isOutdated ? replicatesFrom(pair.#member!, own) : mayChange && isActiveBeside(own, pair.#member!)
     const unknown = () => this.#peers.filter(({ pair }) => pair.#member === undefined)
-    const peers = (sources.length > 0 ? sources.filter(mayMatter) : unknown()).filter(({ node }) => node.unanswered === 0)
+    const peers = (sources.length > 0 ? sources.filter(mayMatter) : unknown()).filter(({ node }) => node.health.unanswered === 0)
 
     const hasAnswered = await Promise.all(peers.map(peer => peer.refreshPair()))
     return peers.filter((_, index) => hasAnswered[index])

@@ -97,7 +97,7 @@ export class UnreplicatedTables {
 
   /** To be called after each answer of a node. */
   noteFilters({ node, server, filters: { filters, logFilters } }: MysqlNode): void {
-    if (server === undefined || !node.usable || node.refusal !== undefined) return
+    if (server === undefined || !node.usable || node.health.refusal !== undefined) return
     const own = node.role === 'primary' ? logFilters : filters
     if (own !== undefined) this.#shown.add(`${node.role} ${node.id}`)
     if (this.#shown.has(`${node.role} ${node.id}`)) this.#hiding.delete(node)

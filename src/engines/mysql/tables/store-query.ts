@@ -27,7 +27,8 @@ export function storeQuery(executor: Executor<Lease, MysqlNode>, driver: Driver,
 }
 
 /** A server that was a replica between two of its reigns has more commits of others afterwards. */
-function reignOf({ executed }: Node, { incarnation }: Lease): string {
+function reignOf(node: Node, { incarnation }: Lease): string {
+  const { executed } = node.position
   const others = [...(executed?.applied ?? [])].filter(([origin]) => !executed!.own.includes(origin))
   return createHash('sha256').update(`${incarnation} ${others.sort().join()}`).digest('base64url').slice(0, 16)
 }

@@ -37,7 +37,7 @@ export function moveBlockedReads({ context, inFlight }: Executor<Lease, Postgres
 
   cluster.onChange(node => {
     const now = clock.now()
-    if (node.role !== 'replica' || node.balanced || node.inFlight === 0 || cluster.primary?.reachable !== true) return
+    if (node.role !== 'replica' || node.balanced || node.load.inFlight === 0 || cluster.primary?.health.reachable !== true) return
     if (now - (queriedAt.get(node) ?? Number.NEGATIVE_INFINITY) < QUERY_EVERY_MS) return
     if ((cluster.stalenessMs(node, now) ?? 0) < BEHIND_MS) return
     queriedAt.set(node, now)

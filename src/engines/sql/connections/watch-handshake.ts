@@ -2,12 +2,12 @@ import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import type { Node } from '../../../core/node/node.js'
 
-/** Updates `Node.lacksHandshake` for a new connection of the monitor. An application's own `stream` may have no handshake. */
+/** Updates `NodeHealth.lacksHandshake` for a new connection of the monitor. An application's own `stream` may have no handshake. */
 export function watchHandshake(node: Node, stream: Duplex | undefined): void {
-  node.lacksHandshake = (stream as Socket | undefined)?.connecting === true
-  if (!node.lacksHandshake) return
+  node.health.setLacksHandshake((stream as Socket | undefined)?.connecting === true)
+  if (!node.health.lacksHandshake) return
 
   stream?.once('connect', () => {
-    node.lacksHandshake = false
+    node.health.setLacksHandshake(false)
   })
 }

@@ -248,7 +248,7 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
   /** Rolls back a transaction that has written nothing, if its server answers. Never rejects. */
   async rollBack(): Promise<void> {
     const rollback = { input: 'ROLLBACK', values: undefined, scope: 'primary', options: {} } as const
-    if (!this.isSpoiled && this.transaction.node.reachable)
+    if (!this.isSpoiled && this.transaction.node.health.reachable)
       await this.query({ ...rollback, classified: this.#statements.classify('ROLLBACK') }, !this.onPrimary).catch(() => {})
   }
 

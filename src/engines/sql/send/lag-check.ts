@@ -71,17 +71,17 @@ async function askInTurn<L extends Lease, R>(
 }
 
 /** A replica's answer says more than the primary's, and a silent server would delay the others. */
-function rankOf({ reachable, role }: Node): number {
-  if (!reachable) return 2
+function rankOf({ health, role }: Node): number {
+  if (!health.reachable) return 2
   return role === 'replica' ? 0 : 1
 }
 
 /** An open connection to a silent server would wait for good, so such a server must answer a poll first. */
 async function connect<L extends Lease>(node: Node, { monitor, nodes }: Context<L>, signal: AbortSignal | undefined): Promise<L> {
-  if (!node.reachable) await untilAborted(monitor.poll(node), signal)
+  if (!node.health.reachable) await untilAborted(monitor.poll(node), signal)
 
   const target = nodes.get(node)
-  if (node.reachable && target !== undefined) return acquireFrom(target, { signal })
+  if (node.health.reachable && target !== undefined) return acquireFrom(target, { signal })
 
   const { reason = 'does not respond', cause } = node.problem ?? {}
   throw cause ?? new NotServedError('a server of the read pool', [`${node.id}: ${reason}`], 0)

@@ -79,7 +79,7 @@ export class Opening {
     return new Promise(resolve => {
       let timer: Timer | undefined
       const stopListening = this.#cluster.onChange(node => {
-        if (node.reachable) timer ??= this.#clock.setTimer(() => this.hurry(), FIRST_USE_MS)
+        if (node.health.reachable) timer ??= this.#clock.setTimer(() => this.hurry(), FIRST_USE_MS)
       })
       this.#stopWaiting = () => {
         timer?.cancel()

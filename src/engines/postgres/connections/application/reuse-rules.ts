@@ -52,7 +52,8 @@ export class ReuseRules {
   isCurrent(tag: Tag): boolean {
     if (this.needsReset(tag) || this.isExpired(tag) || tag.broken) return false
 
-    const { incarnation, role, lineage } = this.#node
+    const { incarnation, role } = this.#node
+    const { lineage } = this.#node.position
     if (tag.pooler?.isMoved || tag.identity.incarnation !== incarnation || tag.role !== role) return false
 
     // Since the connection was checked, Tidemark may have given this server's timeline a new number (2.001 for 2).

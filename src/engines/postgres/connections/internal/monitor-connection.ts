@@ -175,7 +175,7 @@ export class MonitorConnection {
   #noteLogin(): void {
     const node = this.#node
     const hasSubstitute = this.#cluster.nodes.some(other => other.twinOf === node && rightsOf(other) === rightsOf(node))
-    if (!hasSubstitute) node.noteSignOfLife()
+    if (!hasSubstitute) node.health.noteSignOfLife()
   }
 
   #close(client = this.#open?.client): void {

@@ -66,14 +66,16 @@ export class Prober {
     this.#review()
     try {
       const seen = await monitor.probe(Math.max(deadline, connectBy), connectBy)
-      node.limitation = undefined
+      node.health.setLimitation(undefined)
       return seen
     } catch (error) {
       if (error instanceof ConfigurationError) throw error
       const seen = (await this.#probePool(error, deadline)) ?? this.#answeredSince(startedAt) ?? this.#aliveBy(error, startedAt)
       if (seen === undefined) throw error
       if (!(error instanceof LateError)) {
-        node.limitation = `does not let the monitor connect, so its position is queried through the application's pool. Reason: ${(error as Error)?.message}`
+        node.health.setLimitation(
+          `does not let the monitor connect, so its position is queried through the application's pool. Reason: ${(error as Error)?.message}`,
+        )
       }
       return seen
     }
@@ -90,7 +92,7 @@ export class Prober {
     const { node, cluster, connections, connectTimeoutMs } = this.#context
     if (connections.idleCount > 0 && connections.pooler === undefined) return timeoutMs / 2
     const isConfigured = node.role === undefined && (node.definesCluster || cluster.nodes.length === 1)
-    const isAwaited = this.#hasRested && node.unanswered === 0 && (node === cluster.primary || isConfigured)
+    const isAwaited = this.#hasRested && node.health.unanswered === 0 && (node === cluster.primary || isConfigured)
     return isAwaited ? Math.max(timeoutMs, connectTimeoutMs) : timeoutMs
   }
 
@@ -123,7 +125,8 @@ export class Prober {
    */
   #aliveBy(error: unknown, sentAt: number): Observation | undefined {
     const { clock, cluster, connections, node } = this.#context
-    const { incarnation, refusal } = node
+    const { incarnation } = node
+    const { refusal } = node.health
     const isBusy = connections.pool.totalCount > 0 && connections.idleCount === 0 && connections.pooler === undefined
     if (!isTurnedAway(error) || !isBusy || node !== cluster.primary || !node.usable) return undefined
     const known = { role: 'primary', system: cluster.system!, incarnation: incarnation!, refusal } as const
@@ -140,8 +143,8 @@ export class Prober {
     const isPrimary = node === cluster.primary
     const compared = isPrimary ? cluster.nodes : [node]
     const now = clock.now()
-    if (now - this.#reviewedAt < REVIEW_MS || !node.reachable) return
-    if (!compared.some(each => each.reachable && cluster.differenceOf(each) !== undefined)) return
+    if (now - this.#reviewedAt < REVIEW_MS || !node.health.reachable) return
+    if (!compared.some(each => each.health.reachable && cluster.differenceOf(each) !== undefined)) return
     this.#reviewedAt = now
     settings.doubt()
     this.#pool.probe(now + connectTimeoutMs, !isPrimary && !settings.isOn).then(

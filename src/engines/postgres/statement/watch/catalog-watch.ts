@@ -77,7 +77,7 @@ export class CatalogWatch {
     this.#checks = new FingerprintChecks(options.clock, (message, cause) => options.log.warn(message, cause))
     this.#replicas = new ReplicaConfirmation(options.clock, () => this.#sources())
     options.cluster.onChange(node => {
-      if (node === this.#learning?.from.node && !node.reachable)
+      if (node === this.#learning?.from.node && !node.health.reachable)
         this.#learning.stop.abort(new Error('its server does not respond'))
       if (this.#isDue(options.clock.now()) && node === this.#sources()[0]?.node) void this.check()
     })

@@ -112,7 +112,7 @@ export class OnReplica<T extends SqlTypes> implements ClientState<T> {
       return this.#move(statement, { reason, hadFailed }).catch(abort)
     }
 
-    const isUnreachable = this.#client.isClosed || !transaction.node.reachable
+    const isUnreachable = this.#client.isClosed || !transaction.node.health.reachable
     if (canMove && isUnreachable) return this.reroute(statement, new Reroute('unreachable'), { hadFailed }).catch(stay)
 
     const mayMoveForRead = canMove && takesSnapshot(classified.statement)
