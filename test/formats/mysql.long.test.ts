@@ -7,7 +7,7 @@ import { markTable } from '../../src/engines/mysql/tables/mark-table.js'
 import { mysqlTokenStore, REIGN } from '../../src/engines/mysql/tables/mysql-token-store.js'
 import { markRow } from '../../src/engines/sql/tables/mark-row.js'
 import type { PrimaryQuery } from '../../src/engines/sql/tables/table-token-store.js'
-import { type MysqlCluster, startMysqlCluster } from '../../src/testing/index.js'
+import { type Cluster, startMysqlCluster } from '../../src/testing/index.js'
 import { describeEachFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
 import { at, stored } from './stored.js'
 
@@ -15,7 +15,7 @@ import { at, stored } from './stored.js'
 const TERM = 'first term'
 
 describeEachFlavor('tables of earlier releases', flavor => {
-  let cluster: MysqlCluster
+  let cluster: Cluster
 
   const query: PrimaryQuery = async (text, values) => {
     const bound = values.map(value => (value === REIGN ? TERM : value))

@@ -296,7 +296,8 @@ export class Cluster extends ClusterPositions {
    * - Several servers accept writes, or none does, or a node knows a newer decision than the primary.
    * - Another process may have given the node's timeline a new number, because another timeline has the same one.
    */
-  needsDecisions({ position, health }: Node): boolean {
+  needsDecisions(node: Node): boolean {
+    const { position, health } = node
     const { lineage, toldAt } = position
     if (
       this.#succession.claims.all.length > 1 ||
