@@ -9,7 +9,7 @@ export const POLL_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/core/failover/standing-choice.ts', [
     ['choice-outlasts-role', 'role !== node.role || ', '', newFact('role')],
     ['choice-outlasts-restart', 'incarnation !== node.incarnation || ', '', newFact('incarnation')],
-    ['choice-outlasts-timeline', ' && lineageOf(system, epoch) === node.position.lineage', '', newFact('timeline')],
+    ['choice-outlasts-timeline', ' && lineageOf(system, epoch) === node.position.timeline', '', newFact('timeline')],
     ['choice-outlasts-record', ' || record > (node.position.record ?? 0)', '', newFact('record')],
     ['choice-outlasts-decision', 'decided !== node.position.decided || ', '', newFact('decision')],
     [

@@ -38,7 +38,10 @@ test('an own cache must not show a value that only other users have written or r
 test('`newest-primary` excuses a write only if a primary with the newest timeline’s number has it', () => {
   const lacks = (timeline: number, recovering: boolean) => {
     const wal = { timeline, records: [{ versions: [{ value: 'k.1' }] }] }
-    const cluster = { ids: ['a'], server: () => ({ system: '7', epochOf: (timelineId: number) => timelineId, wal, recovering }) }
+    const cluster = {
+      ids: ['a'],
+      server: () => ({ system: '7', timelineIdOf: (timelineId: number) => timelineId, wal, recovering }),
+    }
     return SimWorld.prototype.watchLacks.call({ cluster } as never, '7/2')([['k', 'k.1']])
   }
   expect([lacks(2, false), lacks(1, false), lacks(3, false), lacks(2, true)]).toEqual([false, true, true, true])

@@ -63,6 +63,6 @@ function isFollowed(claim: Claim, nodes: readonly Node[]): boolean {
 }
 
 function follows({ role, position }: Node, claim: Claim): boolean {
-  const { executed, lineage } = position
-  return role === 'replica' && (executed === undefined ? lineage : executed.source) === claim.lineage
+  const { executed, timeline } = position
+  return role === 'replica' && (executed === undefined ? timeline : executed.source) === claim.timeline
 }

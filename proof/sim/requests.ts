@@ -188,13 +188,13 @@ function watchNewest(brought: Position, router: RouterProcess, running: Running,
   const knew = router.knows(newest)
   const { changes } = router
   const used = running.db.core.cluster.primary?.id === newest.id
-  const isBrought = brought.offsetIn(newest.lineage) !== undefined
-  const lacks = world.watchLacks(newest.lineage)
+  const isBrought = brought.offsetIn(newest.timeline) !== undefined
+  const lacks = world.watchLacks(newest.timeline)
   return writes => {
     const now = world.newest
     // Meanwhile, a stray may have taken over and gone again while the primary was silent.
     const isSame =
-      now?.lineage === newest.lineage && now.incarnation === newest.incarnation && now.latestTimeline === newest.latestTimeline
+      now?.timeline === newest.timeline && now.incarnation === newest.incarnation && now.latestTimeline === newest.latestTimeline
     if (!isSame) return false
     // After a restart of the router, the old process need not know what the new one knows.
     if (router.running !== running) return false

@@ -9,7 +9,7 @@
  * What a router has seen is taken from the answers that it got, never from its conclusions.
  */
 import type { Cluster } from '../../src/core/cluster/cluster.js'
-import { lineageIn } from '../../src/core/position/executed.js'
+import { timelineIn } from '../../src/core/position/executed.js'
 import type { Executed } from '../../src/core/position/timeline.js'
 import type { Clock } from '../../src/core/support/clock.js'
 import type { SimulatedCluster } from '../simulated/cluster.js'
@@ -36,12 +36,12 @@ interface Surroundings {
 interface Commit {
   readonly versions: readonly Version[]
   readonly origin: string
-  readonly lineage: string
+  readonly timeline: string
 }
 
 /** What one process has seen. */
 interface Witness {
-  /** For each lineage that it has used: the replicas' answers that it had when it first looked at that primary. */
+  /** For each timeline that it has used: the replicas' answers that it had when it first looked at that primary. */
   readonly timelines: Map<string, ReadonlyMap<string, Executed>>
 }
 
@@ -69,10 +69,10 @@ export class ReusedNumbers {
     const witness: Witness = { timelines: new Map() }
     const answers = new Map<string, { readonly executed: Executed; readonly at: number }>()
     const look = () => {
-      const { lineage, primary, nodes } = cluster
-      if (lineage !== undefined && primary !== undefined && !witness.timelines.has(lineage)) {
+      const { timeline, primary, nodes } = cluster
+      if (timeline !== undefined && primary !== undefined && !witness.timelines.has(timeline)) {
         const before = [...answers].filter(([, { at }]) => at <= primary.health.observedAt)
-        witness.timelines.set(lineage, new Map(before.map(([incarnation, { executed }]) => [incarnation, executed])))
+        witness.timelines.set(timeline, new Map(before.map(([incarnation, { executed }]) => [incarnation, executed])))
       }
       for (const { incarnation, position } of nodes) {
         const { executed } = position
@@ -95,13 +95,13 @@ export class ReusedNumbers {
   }
 
   #numbered(server: NumberedServer, { origin, number }: CommitNumber, versions: readonly Version[]): void {
-    const lineage = timelineOf(server)
+    const timeline = timelineOf(server)
     const earlier = this.#commits.get(`${origin} ${number}`) ?? []
-    this.#commits.set(`${origin} ${number}`, [...earlier, { versions, origin, lineage }])
+    this.#commits.set(`${origin} ${number}`, [...earlier, { versions, origin, timeline }])
     // Also after a rebuild and a promotion, a router may refuse replicas for that, until the operator rebuilds them.
     this.#world.hasFallen ||= earlier.length > 0
     for (const commit of earlier) {
-      const isSeen = this.#every(({ timelines }) => timelines.has(lineage) && timelines.has(commit.lineage))
+      const isSeen = this.#every(({ timelines }) => timelines.has(timeline) && timelines.has(commit.timeline))
       this.#world.tally.add(isSeen ? 'numbered: number used again, and seen' : 'numbered: number used again, unseen')
       if (isSeen) this.#replaced.push(commit)
       else this.#world.losses.add(commit.versions)
@@ -118,7 +118,7 @@ export class ReusedNumbers {
   #keepIfSeen(replica: NumberedServer, { origin, number }: CommitNumber): boolean {
     const commits = this.#commits.get(`${origin} ${number}`)!
     const hasSeen = ({ timelines }: Witness) =>
-      (timelines.get(commits.at(-1)!.lineage)?.get(incarnationOf(replica.system, replica.lifeId))?.highest.get(origin) ?? 0n) >=
+      (timelines.get(commits.at(-1)!.timeline)?.get(incarnationOf(replica.system, replica.lifeId))?.highest.get(origin) ?? 0n) >=
       number
     if (this.#replaced.includes(commits.at(-2)!) && this.#every(hasSeen)) return true
     if (!this.#world.excuse('rebuilt-for-reused-gtid')) return true
@@ -133,9 +133,9 @@ export class ReusedNumbers {
   }
 }
 
-/** The usual lineage of the server, if it is the primary. */
+/** The usual timeline of the server, if it is the primary. */
 export function timelineOf(server: NumberedServer): string {
-  return lineageIn(server.name, incarnationOf(server.system, server.lifeId))
+  return timelineIn(server.name, incarnationOf(server.system, server.lifeId))
 }
 
 export function isNumbered(server: unknown): server is NumberedServer {

@@ -50,7 +50,7 @@ const RUN = { run: <T>(work: () => T) => work() }
 /** The server that writes the latest history, with its current life. */
 export interface Newest {
   readonly id: string
-  readonly lineage: string
+  readonly timeline: string
   readonly incarnation: string
   /** The latest timeline of the cluster at that time. */
   readonly latestTimeline: number
@@ -172,23 +172,23 @@ export class RouterProcess {
    * possible. It looks at the process that serves the request. After a restart that may still be the old one.
    */
   replicas({ db }: Running, needed: Position): { readonly who: string; readonly lacking: readonly string[] } | undefined {
-    const { primary, lineage, nodes } = db.core.cluster
+    const { primary, timeline, nodes } = db.core.cluster
     const [entry, ...others] = needed.entries
-    if (!primary?.usable || entry === undefined || others.length > 0 || entry.lineage !== lineage) return undefined
+    if (!primary?.usable || entry === undefined || others.length > 0 || entry.lineage !== timeline) return undefined
     // With a region, a pin waits only for the replicas in that region. This check does not support that.
     if (this.plan.region !== undefined) return undefined
     const usable = nodes.filter(({ usable, role, balanced }) => usable && role === 'replica' && !balanced)
     const lacking = usable.filter(node => !node.position.hasApplied(entry.lineage, entry.offset))
     return {
-      who: usable.map(({ id, incarnation, position }) => `${id} ${incarnation} ${position.lineage}`).join(),
+      who: usable.map(({ id, incarnation, position }) => `${id} ${incarnation} ${position.timeline}`).join(),
       lacking: lacking.map(({ id }) => id),
     }
   }
 
   /** Whether the router sees this server in that history, and a standby that follows it. */
-  knows({ id, lineage }: Newest): boolean {
+  knows({ id, timeline }: Newest): boolean {
     const there =
-      this.running?.db.core.cluster.nodes.filter(node => node.health.reachable && node.position.lineage === lineage) ?? []
+      this.running?.db.core.cluster.nodes.filter(node => node.health.reachable && node.position.timeline === timeline) ?? []
     // The id must match too, since another server may write a history with the same number.
     return there.some(node => node.id === id) && there.some(node => node.role === 'replica')
   }

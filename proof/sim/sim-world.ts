@@ -234,7 +234,7 @@ export class SimWorld {
     const { latestTimeline, primary } = cluster
     const isLatest = primary && cluster.ids.every(id => cluster.server(id).wal.timeline <= primary.wal.timeline)
     if (!isLatest) return undefined
-    return { id: primary.id, lineage: timelineWrittenBy(primary), incarnation: primary.lifeId, latestTimeline }
+    return { id: primary.id, timeline: timelineWrittenBy(primary), incarnation: primary.lifeId, latestTimeline }
   }
 
   /**
@@ -281,5 +281,5 @@ export class SimWorld {
 }
 
 function timelineWrittenBy(server: Server): string {
-  return isNumbered(server) ? numberedTimelineOf(server) : lineageOf(server.system, server.epochOf(server.wal.timeline))
+  return isNumbered(server) ? numberedTimelineOf(server) : lineageOf(server.system, server.timelineIdOf(server.wal.timeline))
 }

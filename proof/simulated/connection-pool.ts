@@ -144,7 +144,7 @@ export class ConnectionPool {
   #isCurrent({ connection, identity, role, writes }: SimulatedLease): boolean {
     const { node } = this.#options
     if (connection.broken !== undefined || identity.incarnation !== node.incarnation || role !== node.role) return false
-    return writes === undefined || node.position.lineage === undefined || writes === node.position.lineage
+    return writes === undefined || node.position.timeline === undefined || writes === node.position.timeline
   }
 
   /** Finds or opens connections for the waiting callers, up to the limit of connections. */

@@ -1,8 +1,8 @@
 /** Converts the answers of simulated servers into `Position` and the other types that `src/core` uses. */
 
 import type { Cluster } from '../../src/core/cluster/cluster.js'
-import type { OlderEpoch } from '../../src/core/execution/engine.js'
-import { lineageIn } from '../../src/core/position/executed.js'
+import type { OlderTimeline } from '../../src/core/execution/engine.js'
+import { timelineIn } from '../../src/core/position/executed.js'
 import { Position } from '../../src/core/position/position.js'
 import { lineageOf, type Observation } from '../../src/core/position/timeline.js'
 import type { CheckRow, Geometry, LogEnd, PositionRow, TimelineHistoryRows } from './protocol.js'
@@ -61,7 +61,7 @@ export function capturedPosition(
   const { system, incarnation, geometry } = identity
   const { own, executed } = end
   if (writes === undefined) return undefined
-  if (own !== undefined) return Position.at(lineageIn(own.origin, incarnation), own.number)
+  if (own !== undefined) return Position.at(timelineIn(own.origin, incarnation), own.number)
   if (executed === undefined) return Position.at(writes, endOfLastRecord(end.insert, geometry))
 
   return cluster.positionOf({
@@ -115,7 +115,7 @@ export function upperBoundOf(row: PositionRow, identity: ServerIdentity, cluster
  * included. This position is never higher for an older timeline than for a newer one: `parseTimelineHistory` of the
  * PostgreSQL engine says why.
  */
-export function olderTimelines({ ancestors }: TimelineHistoryRows): readonly OlderEpoch[] {
+export function olderTimelines({ ancestors }: TimelineHistoryRows): readonly OlderTimeline[] {
   let limit: bigint | undefined
   const capped = [...ancestors].reverse().map(({ timeline, switchAt }) => {
     if (limit === undefined || switchAt < limit) limit = switchAt

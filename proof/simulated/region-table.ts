@@ -17,7 +17,7 @@ const TABLE = 'tidemark_regions'
 const FIRST = 0n
 
 interface RegionRow {
-  readonly lineage: string
+  readonly timeline: string
   readonly offset: bigint
 }
 
@@ -27,7 +27,7 @@ function keyOf(timeline: string, offset: bigint): string {
 
 function parseRow({ key }: Row): RegionRow {
   const [, timeline, offset] = key.split(' ')
-  return { lineage: timeline!, offset: BigInt(offset!) }
+  return { timeline: timeline!, offset: BigInt(offset!) }
 }
 
 /**
@@ -69,7 +69,7 @@ export function regionTable(
       const rows = found.map(parseRow)
       // A history whose first row is missing counts for nothing.
       const begun = rows.filter(({ offset }) => offset === FIRST)
-      const logs = begun.map(({ lineage }) => ({ lineage, offset: lastOf(rows, lineage)! }))
+      const logs = begun.map(({ timeline }) => ({ lineage: timeline, offset: lastOf(rows, timeline)! }))
       return arrivedOf(logs, session.history)
     },
   }
@@ -77,7 +77,7 @@ export function regionTable(
 
 function lastOf(rows: readonly RegionRow[], timeline: string): bigint | undefined {
   return rows.reduce<bigint | undefined>(
-    (last, row) => (row.lineage === timeline && (last === undefined || row.offset > last) ? row.offset : last),
+    (last, row) => (row.timeline === timeline && (last === undefined || row.offset > last) ? row.offset : last),
     undefined,
   )
 }
@@ -97,7 +97,7 @@ async function onPrimary<T>(
   const lease = await target.acquired()
   const stop = target.watch(lease, undefined)
   try {
-    if (node !== cluster.primary || lease.writes === undefined || lease.writes !== cluster.lineage)
+    if (node !== cluster.primary || lease.writes === undefined || lease.writes !== cluster.timeline)
       throw new NoPrimaryError(cluster)
     return await work(lease)
   } finally {

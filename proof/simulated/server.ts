@@ -110,7 +110,7 @@ export class Server extends ServerProcess {
    * The number that clients see for a timeline. It differs from `timeline` if Tidemark has renumbered the timeline,
    * because two promotions had taken the same number.
    */
-  epochOf(timeline: number): number {
+  timelineIdOf(timeline: number): number {
     return this.#renumberedIds.get(timeline) ?? timeline
   }
 
@@ -251,9 +251,9 @@ export class Server extends ServerProcess {
         return { ...this.#position(), flush: wal.lsn(this.flushed), snapshot: String(this.#shownCommits) }
       case 'timeline-history':
         return {
-          timeline: this.epochOf(wal.timeline),
+          timeline: this.timelineIdOf(wal.timeline),
           ancestors: wal.ancestors.map(({ timeline, switchAt }) => ({
-            timeline: this.epochOf(timeline),
+            timeline: this.timelineIdOf(timeline),
             switchAt: wal.lsn(switchAt),
           })),
         }
@@ -271,7 +271,7 @@ export class Server extends ServerProcess {
       recovering,
       received: recovering ? wal.lsn(wal.end) : this.#receivedAtPromotion,
       applied: wal.lsn(recovering ? this.replayPosition : wal.insertPosition),
-      timeline: timeline === null ? null : this.epochOf(timeline),
+      timeline: timeline === null ? null : this.timelineIdOf(timeline),
     }
   }
 

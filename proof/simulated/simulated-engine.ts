@@ -43,7 +43,7 @@ export const SIMULATED_ENGINE_DEFAULTS = Object.freeze({
   readsHistory: true,
 })
 
-/** Creates the engine, by which `src/core` uses simulated servers. What `src/core` calls an epoch is a timeline here. */
+/** Creates the engine, by which `src/core` uses simulated servers. */
 export function simulatedEngine(
   cluster: SimulatedCluster,
   options: SimulatedEngineOptions,

@@ -5,7 +5,7 @@
 
 import type { Cluster } from '../../src/core/cluster/cluster.js'
 import type { EntriesAnswer } from '../../src/core/commit-wait/entry.js'
-import type { EngineNode, LatestAnswer, LogAnswer, NodeSpec, OlderEpoch } from '../../src/core/execution/engine.js'
+import type { EngineNode, LatestAnswer, LogAnswer, NodeSpec, OlderTimeline } from '../../src/core/execution/engine.js'
 import type { Caller } from '../../src/core/fairness/fair-queue.js'
 import type { Node } from '../../src/core/node/node.js'
 import type { Observation } from '../../src/core/position/timeline.js'
@@ -226,7 +226,7 @@ export class SimulatedNode implements EngineNode<SimulatedLease> {
    * Resolves to the older timelines that the timeline `timelineId` continues. Resolves to `undefined` if the server is on
    * another timeline, or does not answer in time. Never rejects.
    */
-  history(timelineId: number, timeoutMs: number): Promise<readonly OlderEpoch[] | undefined> {
+  history(timelineId: number, timeoutMs: number): Promise<readonly OlderTimeline[] | undefined> {
     const connection = this.#open()
     const answer = this.#within(timeoutMs, connection, async () => {
       await connection.opened

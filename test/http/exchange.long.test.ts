@@ -338,7 +338,7 @@ describe('any interleaving of requests and answers', () => {
   type User = 'ann' | 'bob' | undefined
   type Work = 'read' | 'read-primary' | 'write' | 'lose-the-answer'
   type Step =
-    | { readonly kind: 'request'; readonly user: User; readonly work: Work; readonly lineage: number }
+    | { readonly kind: 'request'; readonly user: User; readonly work: Work; readonly timeline: number }
     | { readonly kind: 'arrive'; readonly which: number; readonly again: boolean }
 
   const stepsOf = (...users: User[]) =>
@@ -348,7 +348,7 @@ describe('any interleaving of requests and answers', () => {
           kind: fc.constant('request' as const),
           user: fc.constantFrom(...users),
           work: fc.constantFrom<Work[]>('read', 'read-primary', 'write', 'lose-the-answer'),
-          lineage: fc.nat({ max: 1 }),
+          timeline: fc.nat({ max: 1 }),
         }),
         fc.record({ kind: fc.constant('arrive' as const), which: fc.nat({ max: 20 }), again: fc.boolean() }),
       ),
@@ -367,8 +367,8 @@ describe('any interleaving of requests and answers', () => {
         const { session, apply } = open(holder.request(), { user })
         let committed = Position.zero
         if (step.work === 'write' || step.work === 'lose-the-answer') {
-          const { lineage, offset } = log[step.lineage]!.entries[0]!
-          committed = log[step.lineage] = Position.at(lineage, offset + 1n)
+          const { lineage, offset } = log[step.timeline]!.entries[0]!
+          committed = log[step.timeline] = Position.at(lineage, offset + 1n)
           if (step.work === 'write') void session.wrote(committed)
           else session.causal.doubt()
         } else if (step.work === 'read-primary') session.settle(log[0]!.join(log[1]!), session.causal.doubts)
@@ -405,7 +405,7 @@ describe('any interleaving of requests and answers', () => {
   })
 
   test('an uncertain token of a user survives an answer to nobody and one to another user', () => {
-    const request = (user: User, work: Work): Step => ({ kind: 'request', user, work, lineage: 0 })
+    const request = (user: User, work: Work): Step => ({ kind: 'request', user, work, timeline: 0 })
     const arrive = (which: number, again = false): Step => ({ kind: 'arrive', which, again })
     const plan = [
       request('ann', 'read-primary'),

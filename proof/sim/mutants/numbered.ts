@@ -37,8 +37,8 @@ export const NUMBERED_MUTANTS: readonly Mutant[] = [
     focus: { numbered: true, faults: ['lose-tail'] },
   },
   {
-    name: 'second-lineage-ignored',
-    breaks: 'a replica opens a fence with several lineages when it has reached the first one',
+    name: 'second-timeline-ignored',
+    breaks: 'a replica opens a fence with several timelines when it has reached the first one',
     edits: [{ file: 'src/core/routing/fence.js', find: 'fence.others === undefined ||', replace: 'true ||' }],
     focus: { numbered: true },
   },

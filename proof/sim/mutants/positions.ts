@@ -32,7 +32,7 @@ export const POSITION_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/core/node/node-position.js',
-        find: 'return this.lineage === timeline && ',
+        find: 'return this.timeline === timeline && ',
         replace: 'return ',
       },
     ],
@@ -51,8 +51,8 @@ export const POSITION_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/core/node/node-position.js',
-        find: 'return this.lineage === timeline && ',
-        replace: 'return this.lineage === undefined || this.lineage === timeline && ',
+        find: 'return this.timeline === timeline && ',
+        replace: 'return this.timeline === undefined || this.timeline === timeline && ',
       },
     ],
   },
@@ -63,7 +63,7 @@ export const POSITION_MUTANTS: readonly Mutant[] = [
       {
         file: 'src/core/cluster/cluster.js',
         find: 'const timeline = seen.epoch === undefined ? undefined',
-        replace: 'const timeline = seen.epoch === undefined ? this.lineage',
+        replace: 'const timeline = seen.epoch === undefined ? this.timeline',
       },
     ],
     focus: { nodes: 4, faults: ['failover'] },
@@ -74,7 +74,7 @@ export const POSITION_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/core/execution/lost-write-detector.js',
-        find: '!someTimeline(history, each => isLater(each, lineage))',
+        find: '!someTimeline(history, each => isLater(each, timeline))',
         replace: 'true',
       },
     ],

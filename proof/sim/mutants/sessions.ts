@@ -8,7 +8,7 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/core/write/commits.js',
-        find: 'session.causal.doubt(lineage, acknowledged);',
+        find: 'session.causal.doubt(timeline, acknowledged);',
         replace: '',
       },
     ],

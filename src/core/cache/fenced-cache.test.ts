@@ -11,8 +11,8 @@ import { fencedCache } from './fenced-cache.js'
 function at(...texts: readonly string[]): Position {
   return Position.of(
     texts.map(text => {
-      const [lineage, offset] = text.split(':') as [string, string]
-      return { lineage, offset: BigInt(offset) }
+      const [timeline, offset] = text.split(':') as [string, string]
+      return { lineage: timeline, offset: BigInt(offset) }
     }),
   )
 }

@@ -115,7 +115,7 @@ export interface FencedCache {
  * not known. Such a tombstone prevents every value from being stored until the tombstone expires.
  */
 interface Entry {
-  readonly at: readonly (readonly [lineage: string, offset: string])[] | null
+  readonly at: readonly (readonly [timeline: string, offset: string])[] | null
   readonly value?: unknown
 }
 
@@ -334,7 +334,7 @@ function entriesOf(position: Position): (readonly [string, string])[] {
 }
 
 function positionOf({ at }: Entry): Position | undefined {
-  return at === null ? undefined : Position.of(at.map(([lineage, offset]) => ({ lineage, offset: BigInt(offset) })))
+  return at === null ? undefined : Position.of(at.map(([timeline, offset]) => ({ lineage: timeline, offset: BigInt(offset) })))
 }
 
 /**

@@ -26,7 +26,7 @@ export class ClusterPositions extends NodeList {
   /** The primary, even while it cannot be reached: its `usable` is then false. `undefined`: not known. */
   primary: Node | undefined
   /** The name of the timeline that the primary writes. With GTIDs: its usual source UUID in its present incarnation. */
-  lineage: string | undefined
+  timeline: string | undefined
   /** @internal */
   protected ancestry: Ancestry | undefined
   /** @internal */
@@ -51,7 +51,7 @@ export class ClusterPositions extends NodeList {
 
   /** Whether the current primary writes this timeline. With GTIDs, it may write several. */
   isWritten(timeline: string): boolean {
-    return timeline === this.lineage || (this.term !== undefined && incarnationPart(timeline) === this.term.incarnationHash)
+    return timeline === this.timeline || (this.term !== undefined && incarnationPart(timeline) === this.term.incarnationHash)
   }
 
   /**
@@ -66,10 +66,10 @@ export class ClusterPositions extends NodeList {
 
   /** How far `node` is proven to have applied the timelines that the primary writes, or an older timeline. */
   appliedOn(node: Node): Position | undefined {
-    const { lineage, applied, executed, origins } = node.position
+    const { timeline, applied, executed, origins } = node.position
     if (executed !== undefined)
       return origins !== undefined && origins === this.term?.uuids ? this.numbering!.appliedBy(executed) : undefined
-    return lineage === undefined || applied === undefined ? undefined : Position.at(lineage, applied)
+    return timeline === undefined || applied === undefined ? undefined : Position.at(timeline, applied)
   }
 
   /** Whether this observation alone proves that the server had applied these positions. */
@@ -87,10 +87,10 @@ export class ClusterPositions extends NodeList {
     return (this.term ? this.numbering : this.ancestry)?.verdict(timeline, offset) ?? 'unknown'
   }
 
-  /** Up to which offset the primary's present timeline includes the older timeline `lineage`. `undefined`: not known. */
-  ancestor(lineage: string): Ancestor | undefined {
-    const includedUpTo = this.numbering?.keptOf(lineage)
-    return includedUpTo === undefined ? this.ancestry?.ancestor(lineage) : { lineage, includedUpTo, exact: false }
+  /** Up to which offset the primary's present timeline includes the older `timeline`. `undefined`: not known. */
+  ancestor(timeline: string): Ancestor | undefined {
+    const includedUpTo = this.numbering?.keptOf(timeline)
+    return includedUpTo === undefined ? this.ancestry?.ancestor(timeline) : { timeline, includedUpTo, exact: false }
   }
 
   /** Whether all timelines before the primary's present one are known, each with its exact branch point. */
@@ -103,7 +103,7 @@ export class ClusterPositions extends NodeList {
    * Changes nothing if the primary writes another timeline by now.
    */
   learnAncestry(timeline: string, ancestors: readonly Ancestor[], complete: boolean): void {
-    if (this.ancestry?.lineage === timeline) this.ancestry.learn(ancestors, complete)
+    if (this.ancestry?.timeline === timeline) this.ancestry.learn(ancestors, complete)
   }
 
   /**
@@ -112,7 +112,7 @@ export class ClusterPositions extends NodeList {
    */
   stalenessMs(node: Node, now: number): number | undefined {
     if (node === this.primary) return 0
-    if (node.position.applied === undefined || node.position.lineage === undefined || node.position.lineage !== this.lineage)
+    if (node.position.applied === undefined || node.position.timeline === undefined || node.position.timeline !== this.timeline)
       return undefined
     const at = this.term ? this.numbering!.freshAt(node.position.executed!) : this.log.lastTimeAtOrBefore(node.position.applied)
     return at === undefined ? undefined : now - at
@@ -123,23 +123,25 @@ export class ClusterPositions extends NodeList {
    * This is an estimate. It decides whether waiting is worth it, and never what a read may see. `others`: further
    * positions that the node must have applied. Default: none.
    */
-  expectedWaitMs(node: Node, lineage: string, offset: bigint, now: number, others?: Position): number {
+  expectedWaitMs(node: Node, timeline: string, offset: bigint, now: number, others?: Position): number {
     if (others !== undefined) {
       return Math.max(
-        ...[{ lineage, offset }, ...others.entries].map(each => this.expectedWaitMs(node, each.lineage, each.offset, now)),
+        ...[{ lineage: timeline, offset }, ...others.entries].map(each =>
+          this.expectedWaitMs(node, each.lineage, each.offset, now),
+        ),
       )
     }
-    if (node.position.hasApplied(lineage, offset)) return 0
-    const applied = node.position.lineage === lineage ? node.position.applied : this.appliedOn(node)?.offsetIn(lineage)
+    if (node.position.hasApplied(timeline, offset)) return 0
+    const applied = node.position.timeline === timeline ? node.position.applied : this.appliedOn(node)?.offsetIn(timeline)
     if (applied === undefined) return Number.POSITIVE_INFINITY
-    return node.replay.estimateMs(this.#logOf(lineage) ?? this.log, applied, offset, now)
+    return node.replay.estimateMs(this.#logOf(timeline) ?? this.log, applied, offset, now)
   }
 
   /** The primary's position, as far as is known. */
   get reached(): Position {
     if (this.term !== undefined) return this.term.reached
     const { newest } = this.log
-    return this.lineage === undefined || newest === undefined ? Position.zero : Position.at(this.lineage, newest)
+    return this.timeline === undefined || newest === undefined ? Position.zero : Position.at(this.timeline, newest)
   }
 
   /**
@@ -147,12 +149,12 @@ export class ClusterPositions extends NodeList {
    * `locatedAt`. `undefined`: there is no usable primary.
    */
   get polledPosition(): Position | undefined {
-    const { primary, lineage } = this
-    if (primary?.usable !== true || lineage === undefined || primary.position.lineage !== lineage) return undefined
+    const { primary, timeline } = this
+    if (primary?.usable !== true || timeline === undefined || primary.position.timeline !== timeline) return undefined
     if (primary.position.applied === undefined) return undefined
 
     const snapshot = primary.position.executed && this.numbering?.term?.last
-    return snapshot ? this.positionOf(snapshot) : Position.at(lineage, primary.position.applied)
+    return snapshot ? this.positionOf(snapshot) : Position.at(timeline, primary.position.applied)
   }
 
   /** Whether the replica `node` has not yet applied everything up to the newest known position of the primary. */
@@ -166,15 +168,15 @@ export class ClusterPositions extends NodeList {
 
   /** @internal How far the server that gave this answer has applied the primary's logs. `undefined`: that cannot be told. */
   protected progressOf({ role, system, epoch, applied, executed, tornAt }: Observation): Progress[] | undefined {
-    const { term, log, lineage, flushed } = this
+    const { term, log, timeline, flushed } = this
     if (role === 'primary') return []
-    if (lineage === undefined || log.newest === undefined) return undefined
+    if (timeline === undefined || log.newest === undefined) return undefined
     if (executed !== undefined)
       return term && Array.from(term.logs, ([each, own]) => [own, numberIn(executed.applied, term.uuids.get(each)!)])
     if (applied === undefined) return undefined
     // A standby without a WAL receiver names no timeline. On whichever it is, it lacks what lies beyond its LSN.
-    const followed = epoch === undefined ? lineage : lineageOf(system, epoch)
-    if (followed !== lineage) return isLater(lineage, followed) ? [[log, -1n]] : undefined
+    const followed = epoch === undefined ? timeline : lineageOf(system, epoch)
+    if (followed !== timeline) return isLater(timeline, followed) ? [[log, -1n]] : undefined
     // A quiet primary keeps records without a commit to itself for seconds. It may also keep the second half of one.
     if (tornAt !== undefined && tornAt === flushed && tornAt < log.newest) return undefined
     return flushed !== undefined && applied >= flushed ? [] : [[log, applied]]
@@ -183,10 +185,10 @@ export class ClusterPositions extends NodeList {
   /** @internal The present primary's term. `undefined` without GTIDs. */
   protected get term() {
     const term = this.numbering?.term
-    return term !== undefined && term.lineage === this.lineage ? term : undefined
+    return term !== undefined && term.timeline === this.timeline ? term : undefined
   }
 
   #logOf(timeline: string): PrimaryLog | undefined {
-    return timeline === this.lineage ? this.log : this.term?.logs.get(timeline)
+    return timeline === this.timeline ? this.log : this.term?.logs.get(timeline)
   }
 }

@@ -41,7 +41,7 @@ describe('rule 1: positions within one incarnation of a node', () => {
             if (epoch !== undefined && applied !== undefined && applied > proven) proven = applied
           }
           expect(node.position.applied).toBe(proven)
-          expect(node.position.lineage).toBe(T1)
+          expect(node.position.timeline).toBe(T1)
         }
       }),
     )
@@ -63,7 +63,7 @@ describe('rule 1: positions within one incarnation of a node', () => {
     const node = cluster.node('r1')
     cluster.observe(node, answer('replica', 90, 10, { incarnation: 'life 2', ...unknown }))
     expect(node.position.applied).toBeUndefined()
-    expect(node.position.lineage).toBeUndefined()
+    expect(node.position.timeline).toBeUndefined()
     expect(node.position.hasApplied(T1, 0n)).toBe(false)
   })
 
@@ -93,7 +93,7 @@ describe('rule 1: positions within one incarnation of a node', () => {
     cluster.observe(node, answer('primary', 90, 19, { epoch: 9 }))
     expect(JSON.stringify(node, (_, value) => (typeof value === 'bigint' ? `${value}` : value))).toBe(before)
     expect(changes).toBe(0)
-    expect(cluster.lineage).toBe(T1)
+    expect(cluster.timeline).toBe(T1)
   })
 
   test('nothing is remembered of a balanced address', () => {
@@ -103,7 +103,7 @@ describe('rule 1: positions within one incarnation of a node', () => {
     for (const at of [1, 2]) cluster.observe(node, answer('replica', 100, at))
     expect(node.usable).toBe(true)
     expect(node.position.applied).toBeUndefined()
-    expect(node.position.lineage).toBeUndefined()
+    expect(node.position.timeline).toBeUndefined()
     expect(cluster.stalenessMs(node, 10)).toBeUndefined()
     expect(cluster.expectedWaitMs(node, T1, 1n, 10)).toBe(Number.POSITIVE_INFINITY)
   })
@@ -163,7 +163,7 @@ describe('losing nodes', () => {
 })
 
 describe('rule 8: there is one primary', () => {
-  const primaryOf = (cluster: Cluster) => [cluster.primary?.id, cluster.lineage]
+  const primaryOf = (cluster: Cluster) => [cluster.primary?.id, cluster.timeline]
 
   test('a node that is promoted after the primary fell silent becomes the primary; the old one is refused when it comes back', () => {
     const heard = listen('tidemark:primary')
@@ -694,8 +694,11 @@ describe('rule 8: there is one primary', () => {
     stats.open()
     onTestFinished(() => stats.close())
 
-    const failoversAfter = (sentAt: number, epoch: number) => {
-      cluster.observe(cluster.node('p'), answer('primary', 100 + sentAt, sentAt, { epoch, incarnation: `life ${sentAt}` }))
+    const failoversAfter = (sentAt: number, timelineId: number) => {
+      cluster.observe(
+        cluster.node('p'),
+        answer('primary', 100 + sentAt, sentAt, { epoch: timelineId, incarnation: `life ${sentAt}` }),
+      )
       return stats.snapshot().failovers
     }
 
@@ -736,7 +739,7 @@ describe('rule 8: there is one primary', () => {
       expect(cluster.node('r1').problem?.reason).toMatch(/another system \(8\)/)
     }
     expect(cluster.primary?.id).toBe('p')
-    expect(cluster.lineage).toEqual(T1)
+    expect(cluster.timeline).toEqual(T1)
     expect(cluster.system).toEqual(SYSTEM)
     expect(cluster.stalenessMs(cluster.node('r1'), 20)).toBeUndefined()
   })
@@ -745,7 +748,7 @@ describe('rule 8: there is one primary', () => {
     const cluster = clusterAt(100, 80)
     cluster.observe(cluster.node('p'), answer('primary', 1, 10, { system: '8' }))
     expect(cluster.node('p').usable).toBe(false)
-    expect(cluster.lineage).toEqual(T1)
+    expect(cluster.timeline).toEqual(T1)
     expect(cluster.log.newest).toBe(100n)
   })
 

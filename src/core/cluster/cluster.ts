@@ -121,8 +121,8 @@ export class Cluster extends ClusterPositions {
 
     const standing = this.#standingClaim(node, seen)
     const { health, incarnation, role } = node
-    const { applied, lineage } = node.position
-    const before: KnownBefore = { at: health.observedAt, applied, lineage, incarnation, role }
+    const { applied, timeline } = node.position
+    const before: KnownBefore = { at: health.observedAt, applied, timeline, incarnation, role }
     this.#recordContact(node, seen)
     this.#recordSystem(node, seen)
 
@@ -134,7 +134,7 @@ export class Cluster extends ClusterPositions {
     if (standing === undefined) this.#choose()
     else this.#follow(standing)
 
-    const isSameLog = before.lineage === node.position.lineage && node.position.lineage === this.lineage
+    const isSameLog = before.timeline === node.position.timeline && node.position.timeline === this.timeline
     if (node.role === 'replica' && isSameIncarnation && isSameLog)
       node.replay.learn(this.log, before, node.position.applied, seen.sentAt)
     this.noteServer(node, seen)
@@ -178,7 +178,7 @@ export class Cluster extends ClusterPositions {
     if (seen.refusal !== undefined) node.position.noteTimelineOnly(timeline)
 
     // After a restore or a crash, the primary's WAL may end earlier than before.
-    const isRestart = node === this.#lastPrimary && !isSameIncarnation && seen.role === 'primary' && timeline === this.lineage
+    const isRestart = node === this.#lastPrimary && !isSameIncarnation && seen.role === 'primary' && timeline === this.timeline
     if (isRestart && seen.applied !== undefined && seen.applied < (this.log.newest ?? 0n)) this.log.clear()
   }
 
@@ -298,15 +298,15 @@ export class Cluster extends ClusterPositions {
    */
   needsDecisions(node: Node): boolean {
     const { position, health } = node
-    const { lineage, toldAt } = position
+    const { timeline, toldAt } = position
     if (
       this.#succession.claims.all.length > 1 ||
       !this.writable ||
       this.nodes.some(node => node.position.decided > this.primary!.position.decided)
     )
       return true
-    const timelineId = lineage === undefined ? undefined : splitTimeline(lineage)?.timelineId
-    const isOfOthers = this.lineage !== lineage && timelineId === Math.floor(splitTimeline(this.lineage!)?.timelineId ?? 0)
+    const timelineId = timeline === undefined ? undefined : splitTimeline(timeline)?.timelineId
+    const isOfOthers = this.timeline !== timeline && timelineId === Math.floor(splitTimeline(this.timeline!)?.timelineId ?? 0)
     return isOfOthers || (timelineId !== FIRST_TIMELINE_ID && health.observedAt - toldAt > DECISIONS_STALE_MS)
   }
 
@@ -379,7 +379,7 @@ export class Cluster extends ClusterPositions {
     const { appointed } = this.#succession
     this.#succession = new Succession(this.nodes)
     this.#succession.appointed = appointed
-    this.primary = this.#lastPrimary = this.lineage = this.ancestry = this.numbering = undefined
+    this.primary = this.#lastPrimary = this.timeline = this.ancestry = this.numbering = undefined
     this.log.clear()
     for (const other of this.nodes) {
       if (members.includes(other)) continue
@@ -408,8 +408,8 @@ export class Cluster extends ClusterPositions {
     else {
       // Without a position in this very answer, an older one must not be recorded as the primary's present position.
       if (seen.applied === undefined && seen.refusal === undefined) return
-      if (seen.epoch === undefined || node.position.lineage === undefined) return
-      this.#succession.claim(node, seen.epoch, node.position.lineage, seen, before)
+      if (seen.epoch === undefined || node.position.timeline === undefined) return
+      this.#succession.claim(node, seen.epoch, node.position.timeline, seen, before)
     }
 
     if (node === this.#succession.inUse?.node) this.#succession.answered(seen.sentAt)
@@ -420,7 +420,7 @@ export class Cluster extends ClusterPositions {
    * knowledge, Tidemark could choose a deposed primary, and would not cut the connections to the other system's primary.
    */
   #saveSystem(): () => void {
-    const { primary, lineage, ancestry } = this
+    const { primary, timeline, ancestry } = this
     const [succession, lastPrimary, nodes] = [this.#succession, this.#lastPrimary, [...this.nodes]]
     return () => {
       succession.appointed = this.#succession.appointed
@@ -428,7 +428,7 @@ export class Cluster extends ClusterPositions {
       this.#succession = succession
       this.#lastPrimary = lastPrimary
       this.primary = this.nodes.find(node => node === primary)
-      this.lineage = lineage
+      this.timeline = timeline
       this.ancestry = ancestry
     }
   }
@@ -457,7 +457,7 @@ export class Cluster extends ClusterPositions {
     this.#follow(chosen)
     this.rivalTimelines.enter(chosen, this.nodes, node => this.#succession.claims.of(node))
     for (const { stray, primary } of this.#succession.takeStrays()) {
-      publish('tidemark:stray', () => ({ db: this.name, node: stray.node.id, primary: primary.id, lineage: stray.lineage }))
+      publish('tidemark:stray', () => ({ db: this.name, node: stray.node.id, primary: primary.id, lineage: stray.timeline }))
     }
 
     for (const node of this.nodes) {
@@ -475,23 +475,23 @@ export class Cluster extends ClusterPositions {
   }
 
   /** Makes this server the primary. */
-  #accept({ node, lineage: claimed, seen, before }: Claim): void {
-    const lineage = isGtidSnapshot(seen) ? this.numbering!.accept(node, seen) : claimed
-    if (lineage !== this.lineage && !isGtidSnapshot(seen)) {
+  #accept({ node, timeline: claimed, seen, before }: Claim): void {
+    const timeline = isGtidSnapshot(seen) ? this.numbering!.accept(node, seen) : claimed
+    if (timeline !== this.timeline && !isGtidSnapshot(seen)) {
       this.log.clear()
       this.#timelineSince = seen.sentAt
-      this.ancestry = this.#ancestryOf(lineage, seen, before)
+      this.ancestry = this.#ancestryOf(timeline, seen, before)
     }
 
-    const isNew = this.primary !== node || isLater(lineage, this.lineage)
+    const isNew = this.primary !== node || isLater(timeline, this.timeline)
     const previous = this.#lastPrimary
     this.#lastPrimary = node
     this.primary = node
     this.flushed = seen.flushed
-    this.lineage = lineage
+    this.timeline = timeline
     if (node.position.applied !== undefined && !isGtidSnapshot(seen)) this.log.record(seen.sentAt, node.position.applied)
     if (node !== previous) this.#refuseDiffering()
-    if (isNew) publish('tidemark:primary', () => ({ db: this.name, node: node.id, previous: previous?.id, lineage }))
+    if (isNew) publish('tidemark:primary', () => ({ db: this.name, node: node.id, previous: previous?.id, lineage: timeline }))
   }
 
   /**
@@ -502,7 +502,7 @@ export class Cluster extends ClusterPositions {
   #ancestryOf(timeline: string, seen: Observation, before: KnownBefore): Ancestry {
     const known = this.ancestry
     const wasStandby = before.role === 'replica' && before.incarnation === seen.incarnation
-    const witnessed = known !== undefined && wasStandby && before.lineage === known.lineage
+    const witnessed = known !== undefined && wasStandby && before.timeline === known.timeline
     if (!witnessed || before.applied === undefined) return new Ancestry(timeline)
     return known.continuedBy(timeline, before.applied)
   }

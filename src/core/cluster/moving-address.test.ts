@@ -115,7 +115,7 @@ test.each([
   leadsTo[second] = next[second]!
   await clock.advance(16_000)
   expect(picture()).toEqual(['server B primary', 'server A replica'])
-  expect([cluster.primary?.id, cluster.lineage, cluster.decision]).toEqual(['p', T2, undefined])
+  expect([cluster.primary?.id, cluster.timeline, cluster.decision]).toEqual(['p', T2, undefined])
 })
 
 test("the primary's address moves to a server that counted as a stray: writes follow the address", async () => {
@@ -126,7 +126,7 @@ test("the primary's address moves to a server that counted as a stray: writes fo
   leadsTo.p = 'B'
   connect('p')
   await clock.advance(1_000)
-  expect([picture(), cluster.lineage]).toEqual([['server B primary', 'server B unused'], T2])
+  expect([picture(), cluster.timeline]).toEqual([['server B primary', 'server B unused'], T2])
 })
 
 test('of two addresses of the primary, the appointed one is used, and the other one when the first falls silent', async () => {

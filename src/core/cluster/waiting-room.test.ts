@@ -22,8 +22,8 @@ function open(options?: WaitingRoomOptions, cluster: Cluster = clusterAt(1_000, 
         reason => log.push(`${offset} ${reason}`),
       )
     },
-    apply(id: string, offset: number, epoch = 1): void {
-      cluster.observe(cluster.node(id), answer('replica', offset, ++at, { epoch }))
+    apply(id: string, offset: number, timelineId = 1): void {
+      cluster.observe(cluster.node(id), answer('replica', offset, ++at, { epoch: timelineId }))
     },
     async expectEmpty(): Promise<void> {
       await clock.advance(0)

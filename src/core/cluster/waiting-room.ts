@@ -2,7 +2,7 @@
  * Holds reads that wait for replication, and writes whose acknowledgement waits for it. They wait in memory and hold
  * no connection. Ten thousand waits cause no more polls of the servers than one.
  *
- * There is one heap for each timeline (`lineage`) and each {@link Target}, with the smallest offset on top.
+ * There is one heap for each timeline and each {@link Target}, with the smallest offset on top.
  * So an answer of a node ends exactly the waits that it satisfies. After its wait, a read decides anew where to go: the
  * end of the wait is a hint, not a proof.
  */
@@ -17,10 +17,10 @@ import { type Waiter, WaiterHeap } from './waiter-heap.js'
 /** How a wait ended. */
 export type Woken = 'caught-up' | 'timed-out'
 
-/** The waits for one target in one lineage. */
+/** The waits for one target in one timeline. */
 interface Queue {
   readonly key: string
-  readonly lineage: string
+  readonly timeline: string
   readonly target: Target
   readonly heap: WaiterHeap<Wait>
   /** No wait has a greater offset. */
@@ -64,9 +64,9 @@ export class WaitingRoom {
 
   /** Whether the next answer of this replica may end a wait. Any answer ends one that is reached already. */
   needs(node: Node): boolean {
-    for (const { lineage, target, greatest } of this.#queues.values()) {
+    for (const { timeline, target, greatest } of this.#queues.values()) {
       if (target.includes?.(node) === false) continue
-      if (!node.position.hasApplied(lineage, greatest) || target.reached(this.#cluster, lineage, greatest)) return true
+      if (!node.position.hasApplied(timeline, greatest) || target.reached(this.#cluster, timeline, greatest)) return true
     }
     return false
   }
@@ -106,7 +106,7 @@ export class WaitingRoom {
     })
   }
 
-  /** As {@link wait}, for a position with several lineages. `entries` must not be empty. */
+  /** As {@link wait}, for a position with several timelines. `entries` must not be empty. */
   waitForAll(entries: readonly PositionEntry[], budgetMs: number, signal?: AbortSignal, target = ANY_REPLICA): Promise<Woken> {
     const open =
       entries.length === 1 ? entries : entries.filter(each => !target.reached(this.#cluster, each.lineage, each.offset))
@@ -130,9 +130,9 @@ export class WaitingRoom {
     for (const { end } of [...this.#waits]) end('timed-out')
   }
 
-  #queueOf(target: Target, lineage: string): Queue {
-    const key = `${target.key} ${lineage}`
-    const queue = this.#queues.get(key) ?? { key, lineage, target, heap: new WaiterHeap(), greatest: -1n }
+  #queueOf(target: Target, timeline: string): Queue {
+    const key = `${target.key} ${timeline}`
+    const queue = this.#queues.get(key) ?? { key, timeline, target, heap: new WaiterHeap(), greatest: -1n }
     this.#queues.set(key, queue)
     return queue
   }
@@ -149,8 +149,8 @@ export class WaitingRoom {
    * that is not reached. The greater ones are not reached either.
    */
   #wake(): void {
-    for (const { lineage, target, heap } of this.#queues.values()) {
-      for (let top = heap.top; top !== undefined && target.reached(this.#cluster, lineage, top.offset); top = heap.top)
+    for (const { timeline, target, heap } of this.#queues.values()) {
+      for (let top = heap.top; top !== undefined && target.reached(this.#cluster, timeline, top.offset); top = heap.top)
         top.end('caught-up')
     }
   }

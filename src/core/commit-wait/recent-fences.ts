@@ -67,7 +67,7 @@ export class RecentFences {
     if (this.#timer === undefined) this.#queryIfDue(now.at)
 
     const fence = samples[0]?.fence
-    if (fence === undefined || fence.lineage !== cluster.lineage || !cluster.writable) return undefined
+    if (fence === undefined || fence.lineage !== cluster.timeline || !cluster.writable) return undefined
     return fence
   }
 

@@ -38,11 +38,11 @@ export class Expiry {
 
 /** The position that every replica has applied. `undefined` if one replica cannot be asked: unknown means not applied. */
 export function appliedByAll(cluster: Cluster): Position | undefined {
-  const { nodes, primary, lineage } = cluster
+  const { nodes, primary, timeline } = cluster
   const positions: Position[] = []
   for (const node of nodes) {
     if (node === primary) continue
-    const applied = node.usable && node.position.lineage === lineage ? cluster.appliedOn(node) : undefined
+    const applied = node.usable && node.position.timeline === timeline ? cluster.appliedOn(node) : undefined
     if (applied === undefined) return undefined
     positions.push(applied)
   }

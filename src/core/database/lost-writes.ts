@@ -35,15 +35,15 @@ export class LostWrites {
 
   /** Counts a session that has been told that its write at `position` is lost, or possibly lost. */
   add(session: object, position: Position): void {
-    const { system, lineage, primary, numbering } = this.#cluster
+    const { system, timeline, primary, numbering } = this.#cluster
     // A token of another system, such as a test server, tells nothing about this one.
-    const isOurs = (timeline: string) => timeline.startsWith(`${system}/`) || numbering?.keptOf(timeline) !== undefined
+    const isOurs = (name: string) => name.startsWith(`${system}/`) || numbering?.keptOf(name) !== undefined
     if (!position.entries.some(entry => isOurs(entry.lineage))) return
 
     const now = this.#clock.now()
-    if (lineage !== this.#timeline) {
+    if (timeline !== this.#timeline) {
       this.flush()
-      this.#timeline = lineage
+      this.#timeline = timeline
       this.#quietUntil = now
       this.#sessions = new WeakSet()
     }

@@ -48,7 +48,7 @@ export interface NodeStatus {
 /** Describes the state of a node at the time `now`. */
 export function statusOf(node: Node, cluster: Cluster, now: number, ageMs: number): NodeStatus {
   const newest = cluster.log.newest
-  const comparable = node.position.applied !== undefined && node.position.lineage === cluster.lineage && newest !== undefined
+  const comparable = node.position.applied !== undefined && node.position.timeline === cluster.timeline && newest !== undefined
   const missing =
     node.role === 'replica' && node.usable
       ? node.position.executed && cluster.numbering?.missingOn(node.position.executed)
@@ -60,7 +60,7 @@ export function statusOf(node: Node, cluster: Cluster, now: number, ageMs: numbe
     problem: node.problem?.reason,
     region: node.region,
     balanced: node.balanced,
-    epoch: node.position.lineage === undefined ? undefined : splitTimeline(node.position.lineage)?.timelineId,
+    epoch: node.position.timeline === undefined ? undefined : splitTimeline(node.position.timeline)?.timelineId,
     applied: node.position.applied,
     behind: missing ?? (comparable ? Math.max(0, Number(newest - node.position.applied!)) : undefined),
     stalenessMs: cluster.stalenessMs(node, now),

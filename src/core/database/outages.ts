@@ -198,9 +198,9 @@ export class Outages {
   }
 
   #warnOfLag(node: Node): void {
-    const { lineage, primary } = this.#cluster
+    const { timeline, primary } = this.#cluster
     const how =
-      node.position.lineage !== lineage
+      node.position.timeline !== timeline
         ? `has not been seen to follow the primary ${primary?.id}`
         : `has been more than ${FAR_BEHIND_MS / 1_000} s behind`
     const effect = this.#usesReplicas() ? this.#lagEffects.oneBehind : 'no read is affected while replicas are switched off'
@@ -220,7 +220,7 @@ function outage(raised: boolean): Hysteresis {
  * written, the primary's last position grows old, but no node is late.)
  */
 function stalenessOf(node: Node, cluster: Cluster, now: number): number {
-  if (node.position.lineage !== cluster.lineage) return Number.POSITIVE_INFINITY
+  if (node.position.timeline !== cluster.timeline) return Number.POSITIVE_INFINITY
   if (!cluster.isBehind(node)) return 0
   return cluster.stalenessMs(node, now) ?? Number.POSITIVE_INFINITY
 }

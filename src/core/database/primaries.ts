@@ -81,9 +81,9 @@ export class Primaries {
  * Why Tidemark refuses to use a node: it takes writes and is not the primary, or it has not followed the primary after
  * a failover. `undefined` for all other nodes, and for nodes that do not answer.
  */
-export function refusalOf(node: Node, { primary, lineage, numbering }: Cluster): string | undefined {
+export function refusalOf(node: Node, { primary, timeline, numbering }: Cluster): string | undefined {
   if (!node.health.reachable || node.balanced) return undefined
   const isRefused =
-    node.role === 'primary' ? node !== primary : isOnOlderTimeline(node, lineage) || numbering?.problemOf(node) !== undefined
+    node.role === 'primary' ? node !== primary : isOnOlderTimeline(node, timeline) || numbering?.problemOf(node) !== undefined
   return isRefused ? node.problem?.reason : undefined
 }

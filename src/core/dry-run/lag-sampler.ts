@@ -101,7 +101,9 @@ export class LagSampler {
   #replicablePosition(primary: Node): Position | undefined {
     const { cluster, monitor } = this.#parts
     const flushed = monitor.lastAnswerOf(primary)?.flushed
-    return flushed === undefined || cluster.lineage === undefined ? cluster.polledPosition : Position.at(cluster.lineage, flushed)
+    return flushed === undefined || cluster.timeline === undefined
+      ? cluster.polledPosition
+      : Position.at(cluster.timeline, flushed)
   }
 
   async #sampleRead(primary: Node): Promise<void> {

@@ -24,27 +24,27 @@ import { pollPrimary, type SettlingContext } from './settle-by-primary.js'
 /** Marks the session's cut-off positions. Returns `undefined` in the normal case. Takes a limited time; never rejects. */
 export function findCutOffWrites(session: Session, context: SettlingContext): Promise<void> | undefined {
   const { cluster, clock } = context
-  const { primary, lineage, numbering, log } = cluster
-  if (primary === undefined || lineage === undefined || log.newest === undefined || numbering !== undefined) return undefined
+  const { primary, timeline, numbering, log } = cluster
+  if (primary === undefined || timeline === undefined || log.newest === undefined || numbering !== undefined) return undefined
 
   const { history, grewAt } = session.causal
-  const met = allWrites(history).join(history.reads).offsetIn(lineage) ?? 0n
+  const met = allWrites(history).join(history.reads).offsetIn(timeline) ?? 0n
   if (met === MAX_OFFSET || !isBeyond(met, log.newest)) return undefined
 
   // A token store keeps no times. There, a replica that has the position spares the poll.
   const isExplained =
     grewAt === undefined
-      ? cluster.nodes.some(node => node.usable && node.position.hasApplied(lineage, met))
+      ? cluster.nodes.some(node => node.usable && node.position.hasApplied(timeline, met))
       : clock.wallNow() - grewAt <= clock.now() - primary.position.locatedAt
   if (isExplained) return undefined
 
   return pollPrimary(context, position => {
-    const end = position.offsetIn(lineage)
+    const end = position.offsetIn(timeline)
     if (end === undefined || !isBeyond(met, end)) return undefined
     return session.move(old => {
-      const offset = old.offsetIn(lineage) ?? 0n
+      const offset = old.offsetIn(timeline) ?? 0n
       if (offset > met || !isBeyond(offset, end)) return old
-      return old.without(Position.at(lineage, offset)).join(Position.at(cutOffFrom(lineage), offset))
+      return old.without(Position.at(timeline, offset)).join(Position.at(cutOffFrom(timeline), offset))
     })
   })
 }
@@ -53,13 +53,13 @@ export function findCutOffWrites(session: Session, context: SettlingContext): Pr
  * Whether the primary's WAL has shrunk to below the fence during a read, as when a pooler holds the read back during a restore.
  * `earlierEnd`: where the WAL was known to end when the fence was computed.
  */
-export function isCutOffMeanwhile(fence: Fence, earlierEnd: bigint | undefined, { log, lineage, numbering }: Cluster): boolean {
+export function isCutOffMeanwhile(fence: Fence, earlierEnd: bigint | undefined, { log, timeline, numbering }: Cluster): boolean {
   const end = log.newest
   const hasShrunk = end !== undefined && earlierEnd !== undefined && end < earlierEnd
-  if (!hasShrunk || lineage === undefined || numbering !== undefined) return false
+  if (!hasShrunk || timeline === undefined || numbering !== undefined) return false
 
-  if (fence.kind === 'at') return fence.lineage === lineage && isBeyond(fence.offset, end)
-  return fence.kind === 'primary' && isBeyond(fence.position?.offsetIn(lineage) ?? 0n, end)
+  if (fence.kind === 'at') return fence.lineage === timeline && isBeyond(fence.offset, end)
+  return fence.kind === 'primary' && isBeyond(fence.position?.offsetIn(timeline) ?? 0n, end)
 }
 
 /** The bound of a monotonic read on a standby may lie one byte past the last record. */

@@ -75,14 +75,14 @@ export class Fences<L extends Lease, N extends EngineNode<L>> {
     onPrimary: boolean,
   ): Fence | Promise<Fence> {
     const { cluster, lostWriteDetector } = this.#context
-    const { lineage } = cluster
+    const { timeline } = cluster
 
     const preparing = onPrimary ? lostWriteDetector.prepareOnPrimary(session) : lostWriteDetector.prepare(session)
     if (preparing === undefined) return this.#fenceNow(session, scopes, signal)
 
     // Only once per timeline. A position that cannot be judged after that is not waited for again.
     return preparing.then(() =>
-      cluster.lineage === lineage
+      cluster.timeline === timeline
         ? this.#fenceNow(session, scopes, signal)
         : this.#preparedFence(session, scopes, signal, onPrimary),
     )
@@ -151,7 +151,7 @@ export class Fences<L extends Lease, N extends EngineNode<L>> {
     else session.settle(settled, doubts, position)
     const { lineage, offset } = position.entries[0] ?? {}
     const known = lineage === undefined || offset === undefined ? undefined : cluster.ancestor(lineage)
-    const error = new LostWriteError(verdict, position.toString(), cluster.lineage, known?.includedUpTo)
+    const error = new LostWriteError(verdict, position.toString(), cluster.timeline, known?.includedUpTo)
     if (!session.quiet) publish('tidemark:refused', () => ({ db: cluster.name, code: error.code, waitedMs: 0 }))
     throw error
   }
@@ -165,11 +165,11 @@ export class Fences<L extends Lease, N extends EngineNode<L>> {
 
   #reportLoss(session: Session, { position, verdict }: Extract<Fence, { readonly kind: 'possibly-lost' }>): void {
     const { cluster, onLostWrite } = this.#context
-    const { lineage, name } = cluster
+    const { timeline, name } = cluster
     session.served.degradeTo('possibly-lost')
     // A canary is no user, so its loss is not counted.
     if (!session.quiet) onLostWrite(session, position)
-    publish('tidemark:possibly-lost', () => ({ db: name, position: position.toString(), verdict, lineage }))
+    publish('tidemark:possibly-lost', () => ({ db: name, position: position.toString(), verdict, lineage: timeline }))
   }
 }
 

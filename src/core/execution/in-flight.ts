@@ -161,7 +161,7 @@ export class InFlight<L extends Lease> {
   }
 
   #update(changed: Node): void {
-    const { primary, lineage } = this.#cluster
+    const { primary, timeline } = this.#cluster
     if (!changed.health.reachable) this.#endUnreachable(changed)
     if (primary === undefined) {
       this.#endDeposed()
@@ -171,16 +171,16 @@ export class InFlight<L extends Lease> {
     const isBack = primary.health.reachable && this.#wasLost
     this.#wasLost = !primary.health.reachable
     const isReborn = isBack && primary.incarnation !== this.#incarnation
-    if (primary === this.#primary && lineage === this.#timeline && !isReborn) return
+    if (primary === this.#primary && timeline === this.#timeline && !isReborn) return
 
     const isFirst = this.#primary === undefined
     this.#primary = primary
-    this.#timeline = lineage
+    this.#timeline = timeline
     this.#incarnation = primary.incarnation
     if (isFirst) return
 
     for (const use of this.#uses) if (use.successor === NOT_YET_KNOWN) use.successor = primary.id
-    this.#end(use => isReplaced(use, primary, lineage))
+    this.#end(use => isReplaced(use, primary, timeline))
     this.#turnAway(({ toPrimary }) => toPrimary)
   }
 

@@ -31,7 +31,7 @@ type Context = Pick<ExecutionContext<Lease, EngineNode>, 'clock' | 'cluster' | '
 
 /** The positions that were wanted since the last flush began. Only the `first` has had its whole delay at `dueAt`. */
 interface Wanted {
-  readonly lineage: string
+  readonly timeline: string
   readonly first: bigint
   greatest: bigint
   isAwaited: boolean
@@ -52,10 +52,10 @@ export class LogFlusher {
   }
 
   /** Sees to it that replicas can get this position soon. `isAwaited`: a caller waits for it now. */
-  readonly want = (lineage: string, offset: bigint, isAwaited: boolean): void => {
-    if (this.#primaryToFlush(lineage, offset) === undefined) return
-    if (this.#wanted?.lineage !== lineage)
-      this.#wanted = { lineage, first: offset, greatest: offset, isAwaited, dueAt: Number.POSITIVE_INFINITY }
+  readonly want = (timeline: string, offset: bigint, isAwaited: boolean): void => {
+    if (this.#primaryToFlush(timeline, offset) === undefined) return
+    if (this.#wanted?.timeline !== timeline)
+      this.#wanted = { timeline, first: offset, greatest: offset, isAwaited, dueAt: Number.POSITIVE_INFINITY }
     const wanted = this.#wanted
     if (offset > wanted.greatest) wanted.greatest = offset
     wanted.isAwaited ||= isAwaited
@@ -68,7 +68,7 @@ export class LogFlusher {
   /** `undefined`: the position is known to be flushed, or a flush would help no replica. */
   #primaryToFlush(timeline: string, offset: bigint): EngineNode | undefined {
     const { cluster, nodes, monitor } = this.#context
-    const target = cluster.writable && timeline === cluster.lineage ? nodes.get(cluster.primary!) : undefined
+    const target = cluster.writable && timeline === cluster.timeline ? nodes.get(cluster.primary!) : undefined
     if (target?.flush === undefined || monitor.isStopped || target.isFlushed?.(offset)) return undefined
     const replicas = cluster.nodes.filter(node => node.role === 'replica' && node.usable)
     return replicas.length === 0 || replicas.some(node => node.position.hasApplied(timeline, offset)) ? undefined : target
@@ -83,18 +83,18 @@ export class LogFlusher {
   }
 
   async #flush(): Promise<void> {
-    const { lineage, first, greatest, isAwaited } = this.#wanted!
-    const target = this.#primaryToFlush(lineage, first)
+    const { timeline, first, greatest, isAwaited } = this.#wanted!
+    const target = this.#primaryToFlush(timeline, first)
     this.#wanted = undefined
     this.#isFlushing = true
     try {
       const wasNeeded = await target?.flush?.(first, TIMEOUT_MS)
       if (target !== undefined) this.#failures = 0
       this.#delayMs = wasNeeded ? Math.max(MIN_DELAY_MS, this.#delayMs / 2) : MAX_DELAY_MS
-      if (!wasNeeded && greatest > first) this.want(lineage, greatest, isAwaited)
+      if (!wasNeeded && greatest > first) this.want(timeline, greatest, isAwaited)
     } catch (error) {
       this.#failed(error)
-      this.want(lineage, greatest, isAwaited)
+      this.want(timeline, greatest, isAwaited)
     }
 
     this.#isFlushing = false

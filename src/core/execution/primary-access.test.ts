@@ -10,7 +10,7 @@ function whileRenumbering() {
   const cluster = clusterAt(100, 80, 70)
   promote(cluster, 'r1', answer('primary', 85, 10, { epoch: 2 }))
   promote(cluster, 'r2', answer('primary', 75, 20, { epoch: 2 }))
-  const nodes = new Map(cluster.nodes.map(node => [node, { spec: {}, take: () => ({ writes: node.position.lineage }) }]))
+  const nodes = new Map(cluster.nodes.map(node => [node, { spec: {}, take: () => ({ writes: node.position.timeline }) }]))
   const monitor = { nudge() {}, reconnect() {} }
   const context = { cluster, clock, nodes, monitor, pollTimeoutMs: 1_000 }
   return { clock, cluster, access: new PrimaryAccess(context as never, new InFlight(cluster, () => {})) }

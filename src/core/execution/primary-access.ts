@@ -183,7 +183,7 @@ export class PrimaryAccess<L extends Lease, N extends EngineNode<L>> {
    */
   #writesHere({ writes }: L, node: Node): boolean {
     const { cluster } = this.#context
-    return node === cluster.primary && writes !== undefined && writes === cluster.lineage
+    return node === cluster.primary && writes !== undefined && writes === cluster.timeline
   }
 
   /**

@@ -29,15 +29,15 @@ function evidenceOf(servers: readonly Server[], { starts, hasRested, by }: Proce
   const claims = new Claims()
   const nodes = servers.map(({ writes, follows, decided = 0, unanswered = 0, observedAt = 100, record, ...ofClaim }, i) => {
     const timelineId = writes ?? follows!
-    const lineage = lineageOf(SYSTEM, timelineId)
+    const timeline = lineageOf(SYSTEM, timelineId)
     const node = new Node({ id: 'abcd'[i]! })
     node.noteIdentity(answer(writes ? 'primary' : 'replica', 0, 0, { incarnation: node.id }))
     if (unanswered === 0) node.setProblem(undefined)
     Object.assign(node.health, { reachable: unanswered === 0, unanswered, observedAt })
-    Object.assign(node.position, { lineage, decided, record: record ?? timelineId })
+    Object.assign(node.position, { timeline, decided, record: record ?? timelineId })
     if (writes) {
-      const before = { at: 10 * timelineId - 5, applied: 0n, lineage, incarnation: node.id, role: 'replica' } as const
-      claims.enter(node, timelineId, lineage, answer('primary', 0, 10 * timelineId, { decided, incarnation: node.id }), before)
+      const before = { at: 10 * timelineId - 5, applied: 0n, timeline, incarnation: node.id, role: 'replica' } as const
+      claims.enter(node, timelineId, timeline, answer('primary', 0, 10 * timelineId, { decided, incarnation: node.id }), before)
       Object.freeze(Object.assign(claims.of(node)!, ofClaim))
     }
     for (const part of [node, node.health, node.position]) Object.freeze(part)

@@ -245,10 +245,10 @@ function useUnlessOutdated(rule: Rule, claim: Claim, evidence: Evidence): Choice
 
 /** The newer primary that `witness` knows of, if that server answers. */
 function primaryKnownTo(node: Node, outdated: Claim, { claims }: Evidence): Claim | undefined {
-  const { lineage, record = 0 } = node.position
+  const { timeline, record = 0 } = node.position
   const others = claims.all.filter(claim => claim !== outdated && isLive(claim))
   const isRecorded = ({ timelineId }: Claim) => timelineId > outdated.timelineId && Math.floor(timelineId) === Math.floor(record)
-  return others.find(isRecorded) ?? others.find(claim => claim.lineage === lineage && claim.decided > outdated.decided)
+  return others.find(isRecorded) ?? others.find(claim => claim.timeline === timeline && claim.decided > outdated.decided)
 }
 
 function useSole(rule: Rule, writers: readonly Claim[], followed: 'none' | 'either'): Choice {

@@ -37,7 +37,7 @@ export interface KnownBefore {
   /** When the node had been asked. */
   readonly at: number
   readonly applied: bigint | undefined
-  readonly lineage: string | undefined
+  readonly timeline: string | undefined
   readonly incarnation: string | undefined
   readonly role: Node['role']
 }
@@ -49,8 +49,8 @@ export interface Claim {
   /** The timeline ID. With GTIDs: the number that this process gave to the server's promotion (`gtid-claims.ts`). */
   readonly timelineId: number
   /** The timeline that the server writes. With GTIDs: the server's own name, by which replicas follow it. */
-  readonly lineage: string
-  /** What was known of the node before it was first seen to take writes in the timeline `lineage`. */
+  readonly timeline: string
+  /** What was known of the node before it was first seen to take writes on `timeline`. */
   readonly before: KnownBefore
   /** When the server first answered that it writes this timeline. */
   readonly since: number
@@ -121,9 +121,9 @@ export function outranks(one: Claim, other: Claim, nodes: readonly Node[]): bool
  * When Tidemark chooses a primary, it stores a numbered decision on that server. Returns this server's greatest number.
  * Its standbys count, too: they replicate the decisions, and their last answer may be newer than the server's own.
  */
-function decisionFor({ decided, lineage, node }: Claim, nodes: readonly Node[]): number {
+function decisionFor({ decided, timeline, node }: Claim, nodes: readonly Node[]): number {
   const hasNewerDecisions = (other: Node) =>
-    other.role === 'replica' && other.position.lineage === lineage && other.position.toldAt > node.position.toldAt
+    other.role === 'replica' && other.position.timeline === timeline && other.position.toldAt > node.position.toldAt
   return Math.max(decided, ...nodes.filter(hasNewerDecisions).map(standby => standby.position.decided))
 }
 
@@ -145,7 +145,7 @@ export function witnessAgainst(claim: Claim, nodes: readonly Node[]): Node | und
  */
 function provesOutdated(standby: Node, { node, timelineId, decided }: Claim): boolean {
   if (operatorRankOf(decided) > operatorRankOf(standby.position.decided)) return false
-  const followed = standby.position.lineage === undefined ? undefined : splitTimeline(standby.position.lineage)?.timelineId
+  const followed = standby.position.timeline === undefined ? undefined : splitTimeline(standby.position.timeline)?.timelineId
   if (Math.floor(followed ?? 0) > timelineId) return true
   if (standby.position.decided > decided && node.position.toldAt >= standby.position.toldAt) return true
   return decided === 0 && Math.floor(standby.position.record ?? 0) > timelineId
@@ -167,7 +167,7 @@ export function followedAfter(
   const followed = live.filter(claim => isLater(claim) && isFollowed(claim, nodes))
   const meant = followed.filter(claim => !claim.isStray && !newStrays.includes(claim))
   const best = meant.length > 0 ? meant : followed
-  return best.filter(({ lineage }) => lineage === best[0]!.lineage)
+  return best.filter(({ timeline }) => timeline === best[0]!.timeline)
 }
 
 export function newestOf<T>(all: readonly T[], numberOf: (one: T) => number): T | undefined {
@@ -195,14 +195,14 @@ export function isFollowed(claim: Claim, nodes: readonly Node[]): boolean {
 }
 
 /** The standbys for which {@link isFollowed} is true. */
-export function followersOf({ lineage, node, before }: Claim, nodes: readonly Node[]): readonly Node[] {
+export function followersOf({ timeline, node, before }: Claim, nodes: readonly Node[]): readonly Node[] {
   const isRecent = ({ position, health }: Node) => position.executed === undefined || health.observedAt >= before.at
-  return nodes.filter(other => other !== node && other.role === 'replica' && upstreamOf(other) === lineage && isRecent(other))
+  return nodes.filter(other => other !== node && other.role === 'replica' && upstreamOf(other) === timeline && isRecent(other))
 }
 
 function upstreamOf(node: Node): string | undefined {
-  const { executed, lineage } = node.position
-  return executed === undefined ? lineage : executed.source
+  const { executed, timeline } = node.position
+  return executed === undefined ? timeline : executed.source
 }
 
 /** The standbys that have answered when they were last asked for their position. */
@@ -221,6 +221,6 @@ export function isStillPrimary(own: Claim, promoted: readonly Claim[], nodes: re
   const involved = [...standbys, ...promoted.map(({ node }) => node)]
   if (involved.some(({ health }) => promoted.some(({ since }) => health.observedAt < since))) return undefined
   // Unlike `isFollowed`, this counts only standbys that have answered since the promotion.
-  const hasFollower = standbys.some(standby => upstreamOf(standby) === own.lineage)
+  const hasFollower = standbys.some(standby => upstreamOf(standby) === own.timeline)
   return hasFollower && promoted.every(({ decided }) => decided <= own.decided) && witnessAgainst(own, nodes) === undefined
 }

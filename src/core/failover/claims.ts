@@ -64,7 +64,7 @@ export class Claims {
 
   #moveTo(node: Node, timeline: string, incarnation: string): void {
     const { claim, isFirst } = this.#byIncarnation.get(incarnation) ?? {}
-    if (claim?.lineage !== timeline || claim.seen.incarnation !== incarnation || this.#byNode.get(node) === claim) return
+    if (claim?.timeline !== timeline || claim.seen.incarnation !== incarnation || this.#byNode.get(node) === claim) return
     if (this.#byNode.get(claim.node) === claim) this.#byNode.delete(claim.node)
     this.withdraw(node)
     claim.node = node
@@ -72,13 +72,13 @@ export class Claims {
     if (isFirst) this.#firstWith.set(claim.timelineId, node)
   }
 
-  #update(node: Node, timelineId: number, lineage: string, seen: Observation, before: KnownBefore): void {
+  #update(node: Node, timelineId: number, timeline: string, seen: Observation, before: KnownBefore): void {
     const known = this.#byNode.get(node)
     const { receivedAt, incarnation } = seen
     const { decided = known?.stored ?? 0 } = seen
     const hasRestarted = known !== undefined && known.seen.incarnation !== incarnation
-    const isRebuilt = hasRestarted && known.lineage === lineage && (decided < known.stored || isPromotedAgain(seen, known))
-    if (known?.lineage === lineage && !isRebuilt) {
+    const isRebuilt = hasRestarted && known.timeline === timeline && (decided < known.stored || isPromotedAgain(seen, known))
+    if (known?.timeline === timeline && !isRebuilt) {
       if (hasRestarted) known.restartedAt = receivedAt
       known.seen = seen
       known.senders = seen.senders ?? known.senders
@@ -93,7 +93,7 @@ export class Claims {
     this.#byNode.set(node, {
       node,
       timelineId,
-      lineage,
+      timeline,
       seen,
       senders: seen.senders,
       startedAt: seen.startedAt,

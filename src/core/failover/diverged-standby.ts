@@ -20,15 +20,15 @@ export const GRACE_MS = 30_000
 
 /** The timeline that the primary writes. */
 export interface PresentTimeline {
-  readonly lineage: string | undefined
+  readonly timeline: string | undefined
   verdict(timeline: string, offset: bigint): Verdict
 }
 
 /** Whether the node is a standby whose timeline is older than the one that the primary writes (`present`). */
 export function isOnOlderTimeline({ role, balanced, position }: Node, present: string | undefined): boolean {
-  const { lineage } = position
-  if (role !== 'replica' || balanced || lineage === undefined || present === undefined) return false
-  return lineage !== present && !isLater(lineage, present)
+  const { timeline } = position
+  if (role !== 'replica' || balanced || timeline === undefined || present === undefined) return false
+  return timeline !== present && !isLater(timeline, present)
 }
 
 /**
@@ -42,14 +42,14 @@ export function divergedStandbyProblem(
   since: number,
   now: number,
 ): NodeProblem | undefined {
-  const { lineage } = present
-  if (!isOnOlderTimeline(node, lineage)) return undefined
+  const { timeline } = present
+  if (!isOnOlderTimeline(node, timeline)) return undefined
 
-  const verdict = present.verdict(node.position.lineage!, node.position.applied!)
+  const verdict = present.verdict(node.position.timeline!, node.position.applied!)
   if (verdict === 'preserved' || (verdict === 'unknown' && now - since < GRACE_MS)) return undefined
 
   const certainty = verdict === 'unknown' ? 'seems to have' : 'has'
-  const [own, primarys] = [node.position.lineage!, lineage!].map(name => readableTimeline(name) ?? name)
+  const [own, primarys] = [node.position.timeline!, timeline!].map(name => readableTimeline(name) ?? name)
   return {
     reason: `stays on an old timeline (${own}), and ${certainty} changes that are missing from the primary (${primarys}): it has diverged, and cannot follow the primary. Rebuild it as a standby.`,
   }

@@ -39,7 +39,7 @@ describe.each([
     const { cluster, poll, cuts } = afterPromotion(hasAuthority)
 
     expect([poll('p'), poll('r'), poll('p')]).toEqual(['p', 'p', 'p'])
-    expect([cluster.writable, cluster.lineage, cluster.node('r').usable, cuts]).toEqual([true, T2, false, []])
+    expect([cluster.writable, cluster.timeline, cluster.node('r').usable, cuts]).toEqual([true, T2, false, []])
   })
 
   test('if neither is declared, the one in use stays', () => {
@@ -60,7 +60,7 @@ describe.each([
     expect(poll('r')).toBe('p')
 
     fallSilent(cluster, 'p')
-    expect([poll('r'), poll('p'), cluster.lineage, cuts]).toEqual(['r', 'p', T2, []])
+    expect([poll('r'), poll('p'), cluster.timeline, cuts]).toEqual(['r', 'p', T2, []])
   })
 
   test('a transaction at the former address is cut when the server is deposed', () => {

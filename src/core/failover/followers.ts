@@ -84,10 +84,10 @@ export function stillFollowed(promoted: Claim, nodes: readonly Node[]): StillFol
  */
 function streamingElsewhere({ senders, timelineId }: Claim, standbys: readonly Node[]): Node | undefined {
   if (senders === undefined || standbys.length <= senders.count || !standbys.every(isReceiving)) return undefined
-  return standbys.find(({ position }) => Math.floor(splitTimeline(position.lineage!)!.timelineId) < Math.floor(timelineId))
+  return standbys.find(({ position }) => Math.floor(splitTimeline(position.timeline!)!.timelineId) < Math.floor(timelineId))
 }
 
 function isReceiving(node: Node): boolean {
-  const { executed, namesTimeline, lineage } = node.position
-  return executed === undefined ? namesTimeline && lineage !== undefined : executed.isReceiving === true
+  const { executed, namesTimeline, timeline } = node.position
+  return executed === undefined ? namesTimeline && timeline !== undefined : executed.isReceiving === true
 }

@@ -25,7 +25,7 @@ export function isPromoted(seen: GtidSnapshot, before: KnownBefore, known: Claim
 
 /** Whether the standbys have left the primary in use: none follows it, and one was pointed at `claim` since its promotion. */
 export function isPointedAt(claim: Claim, inUse: Claim, nodes: readonly Node[]): boolean {
-  const isPointed = ({ position }: Node) => position.executed?.source === claim.lineage && position.pointedAt > inUse.since
+  const isPointed = ({ position }: Node) => position.executed?.source === claim.timeline && position.pointedAt > inUse.since
   return standbysOf(nodes).some(isPointed) && !isFollowed(inUse, nodes)
 }
 

@@ -43,7 +43,7 @@ export class RivalTimelines {
     if (own === undefined || own.timelineId === FIRST_TIMELINE_ID || own.seen.executed !== undefined) return
 
     for (const claim of nodes.map(claimOf)) {
-      if (claim === own || claim?.lineage !== own.lineage) continue
+      if (claim === own || claim?.timeline !== own.timeline) continue
       this.#isWriting = true
       if (this.#rival === undefined)
         this.#earlier = nodes.filter(node => isStandbyOnTimeline(own, node)).map(node => node.incarnation)
@@ -64,6 +64,6 @@ export class RivalTimelines {
   }
 }
 
-function isStandbyOnTimeline({ lineage }: Claim, node: Node): boolean {
-  return node.role === 'replica' && node.position.lineage === lineage
+function isStandbyOnTimeline({ timeline }: Claim, node: Node): boolean {
+  return node.role === 'replica' && node.position.timeline === timeline
 }

@@ -39,5 +39,5 @@ export function isRepetition(node: Node, seen: Observation): boolean {
   if (decided !== node.position.decided || record > (node.position.record ?? 0)) return false
 
   if (executed !== undefined) return executed.server === node.position.executed?.server
-  return epoch !== undefined && lineageOf(system, epoch) === node.position.lineage
+  return epoch !== undefined && lineageOf(system, epoch) === node.position.timeline
 }

@@ -57,7 +57,7 @@ export class FormerIncarnations {
       this.#add(incarnationHash)
   }
 
-  /** Up to which number the primary has the commits of a former incarnation's lineage. `undefined`: not known. */
+  /** Up to which number the primary has the commits of a former incarnation's timeline. `undefined`: not known. */
   keptOf(timeline: string, term: Term): bigint | undefined {
     const limits = this.#limits.get(incarnationPart(timeline) ?? '')
     if (limits === undefined) return undefined

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { Cluster } from '../cluster/cluster.js'
-import { lineageIn } from '../position/executed.js'
+import { timelineIn } from '../position/executed.js'
 import type { Observation } from '../position/timeline.js'
 
 type Numbers = Record<string, number>
@@ -43,10 +43,10 @@ test('a position leaves out 200 old source UUIDs, but not one that a replica lac
   const old = Object.fromEntries(Array.from({ length: 200 }, (_, i) => [`old-${i}`, 5]))
   const primary = says('a', { ...old, a: 7 })
   says('b', { ...old, a: 6 }, 'a')
-  expect(cluster.positionOf(primary)?.entries).toEqual([{ lineage: cluster.lineage, offset: 7n }])
+  expect(cluster.positionOf(primary)?.entries).toEqual([{ lineage: cluster.timeline, offset: 7n }])
   says('c', { ...old, 'old-9': 4, a: 7 }, 'a')
   expect(cluster.positionOf(primary)?.entries).toHaveLength(2)
-  expect(cluster.node('c').position.hasApplied(cluster.lineage!, 7n)).toBe(false)
+  expect(cluster.node('c').position.hasApplied(cluster.timeline!, 7n)).toBe(false)
 })
 
 test('a replica counts only while it has what the primary has inherited', () => {
@@ -55,7 +55,7 @@ test('a replica counts only while it has what the primary has inherited', () => 
   /** By the replica's remembered position, and by this answer alone, as behind a balanced address. */
   const counts = (old: number, beyondGaps?: Numbers) => {
     const seen = says('b', { old, a: 7 }, 'a', 1, beyondGaps)
-    return [cluster.node('b').position.hasApplied(cluster.lineage!, 7n), cluster.proves(seen, cluster.reached.entries)]
+    return [cluster.node('b').position.hasApplied(cluster.timeline!, 7n), cluster.proves(seen, cluster.reached.entries)]
   }
   expect(counts(3, { old: 5 })).toEqual([false, false])
   expect(counts(5)).toEqual([true, true])
@@ -64,7 +64,7 @@ test('a replica counts only while it has what the primary has inherited', () => 
   const seen = says('b', { old: 5, a: 7 }, 'a')
   const executed = { ...seen.executed!, applied: vector({ old: 4, a: 7 }) }
   cluster.observe(cluster.node('b'), { ...seen, incarnation: 'b2', executed })
-  expect(cluster.node('b').position.hasApplied(cluster.lineage!, 7n)).toBe(false)
+  expect(cluster.node('b').position.hasApplied(cluster.timeline!, 7n)).toBe(false)
 })
 
 test.each(['a', 'b'])('after a failover, a replica counts only when it has the inherited commits of %s', uuid => {
@@ -77,9 +77,9 @@ test.each(['a', 'b'])('after a failover, a replica counts only when it has the i
   dies('a')
   says('b', all)
   says('c', { ...all, [uuid]: 4 }, 'b')
-  expect([cluster.primary?.id, cluster.node('c').position.lineage]).toEqual(['b', undefined])
+  expect([cluster.primary?.id, cluster.node('c').position.timeline]).toEqual(['b', undefined])
   says('c', all, 'b')
-  expect(cluster.node('c').position.lineage).toBe(cluster.lineage)
+  expect(cluster.node('c').position.timeline).toBe(cluster.timeline)
 })
 
 test('a replica has diverged only if a later snapshot of the primary lacks its GTIDs', () => {
@@ -93,7 +93,7 @@ test('a replica has diverged only if a later snapshot of the primary lacks its G
   expect(cluster.node('c').problem?.reason).toContain(
     'has diverged: it has transactions that the primary lacks (a after number 5)',
   )
-  expect([5n, 6n].map(number => cluster.verdict(lineageIn('a', 'a1'), number))).toEqual(['preserved', 'possibly-lost'])
+  expect([5n, 6n].map(number => cluster.verdict(timelineIn('a', 'a1'), number))).toEqual(['preserved', 'possibly-lost'])
   says('c', { a: 5 }, 'b', 2)
   expect(cluster.node('c').usable).toBe(true)
 })
@@ -108,8 +108,8 @@ test('a number that its server uses again after two failovers stays lost', () =>
   dies('c')
   says('a', { a: 9, c: 2 }, undefined, 2)
   expect(cluster.primary?.id).toBe('a')
-  expect(cluster.verdict(lineageIn('a', 'a1'), 6n)).toBe('possibly-lost')
-  expect(cluster.verdict(lineageIn('a', 'a2'), 6n)).toBe('preserved')
+  expect(cluster.verdict(timelineIn('a', 'a1'), 6n)).toBe('possibly-lost')
+  expect(cluster.verdict(timelineIn('a', 'a2'), 6n)).toBe('preserved')
 })
 
 test('an old primary that returns writable gets nothing, until the replicas are pointed at it', () => {
@@ -141,19 +141,19 @@ test("a silent replica's source from an earlier term does not make a stray the p
 
 test('a commit with too small a number suspends the replicas, until the next snapshot of the primary decides', () => {
   const { cluster, says, now } = servers()
-  const counts = () => cluster.node('b').position.hasApplied(cluster.lineage!, 1n)
+  const counts = () => cluster.node('b').position.hasApplied(cluster.timeline!, 1n)
   const early = now()
   says('a', { a: 40 })
   const seen = says('b', { a: 40 }, 'a')
   // This commit was sent before the snapshot.
-  cluster.primaryAt(cluster.lineage!, 39n, early)
+  cluster.primaryAt(cluster.timeline!, 39n, early)
   expect(counts()).toBe(true)
-  cluster.primaryAt(cluster.lineage!, 1n, now())
+  cluster.primaryAt(cluster.timeline!, 1n, now())
   says('b', { a: 40 }, 'a')
   expect([counts(), cluster.proves(seen, []), cluster.numbering!.awaitsPrimary]).toEqual([false, false, true])
   says('a', { a: 40 })
   expect(counts()).toBe(true)
-  cluster.primaryAt(cluster.lineage!, 1n, now())
+  cluster.primaryAt(cluster.timeline!, 1n, now())
   says('a', { a: 2 })
   expect([counts(), cluster.node('b').problem?.reason]).toEqual([false, expect.stringContaining('has diverged')])
 })
@@ -176,16 +176,16 @@ function lateCommit(hidesGaps: boolean) {
 test.each([false, true])('a replica that lacked a late commit serves only if its numbers show gaps (hidden: %s)', hidesGaps => {
   const { cluster, says } = lateCommit(hidesGaps)
   const b = cluster.node('b')
-  expect([b.usable, b.position.hasApplied(cluster.lineage!, 6n)]).toEqual([!hidesGaps, !hidesGaps])
+  expect([b.usable, b.position.hasApplied(cluster.timeline!, 6n)]).toEqual([!hidesGaps, !hidesGaps])
   says('b', { a: 9, b: 8 }, 'a', 2)
-  expect(b.position.hasApplied(cluster.lineage!, 6n)).toBe(true)
+  expect(b.position.hasApplied(cluster.timeline!, 6n)).toBe(true)
 })
 
 test('if a server with a hidden gap is promoted, the commits from the gap on are possibly lost', () => {
   const { cluster, says, dies } = lateCommit(true)
   dies('a')
   says('b', { a: 9, b: 8 })
-  expect([5n, 6n].map(number => cluster.verdict(lineageIn('a', 'a1'), number))).toEqual(['preserved', 'possibly-lost'])
+  expect([5n, 6n].map(number => cluster.verdict(timelineIn('a', 'a1'), number))).toEqual(['preserved', 'possibly-lost'])
 })
 
 test('a diverged server stays refused at another address', () => {
@@ -203,7 +203,7 @@ test('a diverged server stays refused at another address', () => {
 test('an in-doubt commit may be of a later primary while the former one runs, and not when it has died', () => {
   const { cluster, says, dies } = servers()
   says('a', { a: 7 })
-  const inDoubt = { lineage: cluster.lineage!, offset: 0n }
+  const inDoubt = { lineage: cluster.timeline!, offset: 0n }
   const mayBeLater = (offset = 0n) => cluster.numbering!.mayBeLater({ ...inDoubt, offset })
   expect(mayBeLater()).toBe(false)
   says('a', { a: 7 }, 'b')

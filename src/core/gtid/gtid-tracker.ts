@@ -4,8 +4,7 @@
  * **The problem.** A GTID is a source UUID and a transaction number, such as `A:7`. (On MariaDB, read "domain and server
  * id" for "source UUID".) These servers have no timelines, and keep no record of promotions. A server that loses its last
  * commits gives their GTIDs to new ones. So a GTID alone does not name a write. A position therefore names a source UUID
- * *in one incarnation of the primary*. That pair is a `lineage`, and the rest of the core treats it as a timeline. A fence
- * may have several.
+ * *in one incarnation of the primary*. The rest of the core treats that pair as a timeline. A fence may have several.
  *
  * **Example.**
  *
@@ -33,7 +32,7 @@
  */
 
 import type { Node } from '../node/node.js'
-import { incarnationPart, lineageIn, writesOf } from '../position/executed.js'
+import { incarnationPart, timelineIn, writesOf } from '../position/executed.js'
 import type { Verdict } from '../position/failover-verdict.js'
 import { Position, type PositionEntry } from '../position/position.js'
 import type { PrimaryLog } from '../position/primary-log.js'
@@ -88,10 +87,10 @@ export class GtidTracker {
     node.position.credit(timeline, applied, undefined)
   }
 
-  /** Takes in the newest answer of the server that is used as the primary. Returns its lineage. */
+  /** Takes in the newest answer of the server that is used as the primary. Returns its timeline. */
   accept(node: Node, seen: GtidSnapshot): string {
     const previous = this.term
-    if (previous === undefined || previous.lineage !== writesOf(seen) || hasLostGtids(previous.last, seen)) {
+    if (previous === undefined || previous.timeline !== writesOf(seen) || hasLostGtids(previous.last, seen)) {
       this.#log.clear()
       const term = new Term(seen, previous?.last, this.#log, this.#written)
       this.term = term
@@ -104,8 +103,8 @@ export class GtidTracker {
     for (const uuid of seen.executed.own) this.#written.set(uuid, numberIn(seen.executed.applied, uuid))
     // The primary defines which commit a GTID names. So forget any divergence from its time as a replica.
     this.#keep(node, new ReplicaGtids(seen))
-    node.position.credit(node.position.lineage, node.position.applied, this.term!.uuids)
-    return this.term!.lineage
+    node.position.credit(node.position.timeline, node.position.applied, this.term!.uuids)
+    return this.term!.timeline
   }
 
   /**
@@ -133,7 +132,8 @@ export class GtidTracker {
     replica.compare(term, this.#isErrant)
     const { seen } = replica
     const isTrusted = replica.isTrusted && !this.#suspectsReset && this.#gapOf(node) === undefined
-    if (isTrusted) node.position.credit(term.lineage, numberIn(seen.executed.applied, term.uuids.get(term.lineage)!), term.uuids)
+    if (isTrusted)
+      node.position.credit(term.timeline, numberIn(seen.executed.applied, term.uuids.get(term.timeline)!), term.uuids)
     else node.position.credit(undefined, undefined, undefined)
   }
 
@@ -163,11 +163,11 @@ export class GtidTracker {
     const incarnationHash = incarnationPart(lineage)
     if (offset !== 0n || incarnationHash === this.term!.incarnationHash) return false
     return this.#nodes.some(
-      ({ health, incarnation }) => health.reachable && incarnationPart(lineageIn('', incarnation!)) === incarnationHash,
+      ({ health, incarnation }) => health.reachable && incarnationPart(timelineIn('', incarnation!)) === incarnationHash,
     )
   }
 
-  /** Up to which number the primary has the commits of an earlier lineage. `undefined`: not known. */
+  /** Up to which number the primary has the commits of an earlier timeline. `undefined`: not known. */
   keptOf(timeline: string): bigint | undefined {
     return this.term && this.#former.keptOf(timeline, this.term)
   }
@@ -179,22 +179,22 @@ export class GtidTracker {
     // An incarnation that still takes writes is no former one.
     const writing = this.#nodes
       .filter(node => node.role === 'primary' && node.health.reachable)
-      .map(node => incarnationPart(node.position.lineage ?? ''))
+      .map(node => incarnationPart(node.position.timeline ?? ''))
     for (const { lineage } of entries) if (!writing.includes(incarnationPart(lineage))) this.#former.confirm(lineage, term)
   }
 
-  /** Translates a preserved position into a lineage of the present term. */
+  /** Translates a preserved position into a timeline of the present term. */
   translate({ lineage, offset }: PositionEntry): PositionEntry {
     const term = this.term!
     const renamed = term.renamed(lineage)
     const uuid = term.uuids.get(renamed)
     // If a former primary never committed, no GTID set has its source UUID. No replica could reach a position that names it.
-    if (offset === 0n) return { lineage: renamed === lineage && uuid !== undefined ? lineage : term.lineage, offset }
+    if (offset === 0n) return { lineage: renamed === lineage && uuid !== undefined ? lineage : term.timeline, offset }
     if (uuid === undefined || !this.#isInheritedByAll(uuid, offset)) return { lineage: renamed, offset }
     // The first commit of this term stands for the inherited commits. So a later failover that loses them is still noticed.
-    const next = numberIn(term.first.executed.highest, term.uuids.get(term.lineage)!) + 1n
-    const stands = this.#nodes.every(node => !this.#isUsableReplica(node) || node.position.hasApplied(term.lineage, next))
-    return stands && next <= (this.#log.newest ?? 0n) ? { lineage: term.lineage, offset: next } : { lineage: renamed, offset }
+    const next = numberIn(term.first.executed.highest, term.uuids.get(term.timeline)!) + 1n
+    const stands = this.#nodes.every(node => !this.#isUsableReplica(node) || node.position.hasApplied(term.timeline, next))
+    return stands && next <= (this.#log.newest ?? 0n) ? { lineage: term.timeline, offset: next } : { lineage: renamed, offset }
   }
 
   /** A position that includes everything that the server had committed or shown when it gave this answer. */
@@ -214,7 +214,7 @@ export class GtidTracker {
         continue
       // GTIDs that the primary lacks are named by the replica's incarnation. The primary's would make them count as preserved.
       const isItsOwn = isWriter || isUnproven || (!named.includes(uuid) && term!.lacks(executed, uuid))
-      entries.push({ lineage: isItsOwn ? lineageIn(uuid, incarnation) : term!.lineageOf(uuid), offset })
+      entries.push({ lineage: isItsOwn ? timelineIn(uuid, incarnation) : term!.timelineOf(uuid), offset })
     }
 
     return Position.of(entries)
@@ -236,7 +236,7 @@ export class GtidTracker {
     const term = this.term!
     const isOfOther = (uuid: string) => !term.isOwn(uuid) && term.lacks(executed, uuid) && !this.#isErrant(uuid, executed)
     const uuids = [...executed.applied.keys()].filter(isOfOther)
-    return Position.of(uuids.map(uuid => ({ lineage: lineageIn(uuid, ''), offset: numberIn(executed.applied, uuid) })))
+    return Position.of(uuids.map(uuid => ({ lineage: timelineIn(uuid, ''), offset: numberIn(executed.applied, uuid) })))
   }
 
   /** Whether the answer of a server behind a balanced address proves that it had applied `position`. */
@@ -300,7 +300,7 @@ export class GtidTracker {
   /** Whether this incarnation's GTIDs name the same commits as the primary's. The server may be behind a balanced address. */
   #isTrusted(incarnation: string): boolean {
     const node = this.#nodes.find(each => each.position.executed !== undefined && each.incarnation === incarnation)
-    return node === undefined ? this.term!.reusedUuids.length === 0 : node.position.lineage === this.term!.lineage
+    return node === undefined ? this.term!.reusedUuids.length === 0 : node.position.timeline === this.term!.timeline
   }
 
   #isUsableReplica({ role, usable, position }: Node): boolean {

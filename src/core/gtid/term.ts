@@ -4,7 +4,7 @@
  *
  * During a term, only the primary's *own* source UUIDs get new GTIDs. The primary has *inherited* the other source UUIDs.
  */
-import { incarnationPart, lineageIn, originPart } from '../position/executed.js'
+import { incarnationPart, originPart, timelineIn } from '../position/executed.js'
 import { Position } from '../position/position.js'
 import { PrimaryLog } from '../position/primary-log.js'
 import type { Executed, Observation, Vector } from '../position/timeline.js'
@@ -29,18 +29,18 @@ export function hasLostGtids(before: GtidSnapshot, now: GtidSnapshot): boolean {
 }
 
 export class Term {
-  /** The lineage of the primary's usual source UUID. */
-  readonly lineage: string
-  /** The primary's incarnation, as the lineages of this term contain it. */
+  /** The timeline of the primary's usual source UUID. */
+  readonly timeline: string
+  /** The primary's incarnation, as the timelines of this term contain it. */
   readonly incarnationHash: string
   /** This process's first snapshot of the primary. The term began at this GTID set, or before it. */
   readonly first: GtidSnapshot
   last: GtidSnapshot
   /** The last snapshot of the previous primary. `undefined`: this process knew of none. */
   readonly before: GtidSnapshot | undefined
-  /** The source UUID of each lineage that the primary has. */
+  /** The source UUID of each timeline that the primary has. */
   readonly uuids = new Map<string, string>()
-  /** For the lineage of each own source UUID: which transaction number the primary had reached at which time. */
+  /** For the timeline of each own source UUID: which transaction number the primary had reached at which time. */
   readonly logs = new Map<string, PrimaryLog>()
   /** The primary's own source UUIDs that had greater transaction numbers before. The primary uses those GTIDs a second time. */
   readonly reusedUuids: readonly string[]
@@ -51,9 +51,9 @@ export class Term {
     const { own, highest } = first.executed
     this.first = this.last = first
     this.before = before
-    this.lineage = this.lineageOf(own[0]!)
-    this.incarnationHash = incarnationPart(this.lineage)!
-    this.logs.set(this.lineage, log)
+    this.timeline = this.timelineOf(own[0]!)
+    this.incarnationHash = incarnationPart(this.timeline)!
+    this.logs.set(this.timeline, log)
     this.reusedUuids = own.filter(uuid => numberIn(highest, uuid) < numberIn(most, uuid))
     this.enter(first)
   }
@@ -62,9 +62,9 @@ export class Term {
   enter(snapshot: GtidSnapshot): void {
     const { own, highest } = snapshot.executed
     this.last = snapshot
-    for (const uuid of highest.keys()) this.lineageOf(uuid)
+    for (const uuid of highest.keys()) this.timelineOf(uuid)
     for (const uuid of own) {
-      const timeline = this.lineageOf(uuid)
+      const timeline = this.timelineOf(uuid)
       if (!this.logs.has(timeline)) this.logs.set(timeline, new PrimaryLog())
       this.logs.get(timeline)!.record(snapshot.sentAt, numberIn(highest, uuid))
     }
@@ -82,18 +82,18 @@ export class Term {
     return this.last.executed.own.includes(uuid)
   }
 
-  /** The lineage that names this source UUID in this term. */
-  lineageOf(uuid: string): string {
+  /** The timeline that names this source UUID in this term. */
+  timelineOf(uuid: string): string {
     let timeline = this.#timelines.get(uuid)
     if (timeline === undefined) {
-      timeline = lineageIn(uuid, this.first.incarnation)
+      timeline = timelineIn(uuid, this.first.incarnation)
       this.#timelines.set(uuid, timeline)
       this.uuids.set(timeline, uuid)
     }
     return timeline
   }
 
-  /** Returns this term's lineage for the source UUID of `timeline`, which may be of any incarnation. */
+  /** Returns this term's timeline for the source UUID of `timeline`, which may be of any incarnation. */
   renamed(timeline: string): string {
     return `${originPart(timeline)}.${this.incarnationHash}`
   }

@@ -22,7 +22,7 @@ const RETRY_MS = 5_000
 
 export class LogFollower<L extends Lease, N extends EngineNode<L>> {
   readonly #context: ExecutionContext<L, N>
-  #followed: { readonly marks: TableMarks; readonly lineage: string; readonly incarnation: string } | undefined
+  #followed: { readonly marks: TableMarks; readonly timeline: string; readonly incarnation: string } | undefined
   #ended: string | undefined
   #failedAt: number | undefined
 
@@ -33,7 +33,7 @@ export class LogFollower<L extends Lease, N extends EngineNode<L>> {
   /** The marks in the log that `latest` belongs to. `undefined`: there are none, so a read needs `latest` itself. */
   marksFor({ lineage, incarnation }: Latest): TableMarks | undefined {
     const followed = this.#followed
-    return followed?.lineage === lineage && followed.incarnation === incarnation ? followed.marks : undefined
+    return followed?.timeline === lineage && followed.incarnation === incarnation ? followed.marks : undefined
   }
 
   /** Reads the log up to `latest`, or as far as the primary can tell. One call at a time. Never rejects. */
@@ -64,7 +64,7 @@ export class LogFollower<L extends Lease, N extends EngineNode<L>> {
     const part = await engine.readLog(nodes.get(primary)!, request, pollTimeoutMs)
     const isSame = isSameLog(part.seen, answer.seen)
     if (isSame) marks.enter(part)
-    this.#followed = isSame ? { marks, lineage: latest.lineage, incarnation: latest.incarnation } : undefined
+    this.#followed = isSame ? { marks, timeline: latest.lineage, incarnation: latest.incarnation } : undefined
   }
 }
 

@@ -56,8 +56,8 @@ export class PositionQueries<L extends Lease, N extends EngineNode<L>> {
    * no earlier. After a crash it may be: the log that was not on disk is gone.
    */
   get known(): Latest | undefined {
-    const { lineage, primary } = this.#context.cluster
-    return this.#known?.lineage === lineage && this.#known?.incarnation === primary?.incarnation ? this.#known : undefined
+    const { timeline, primary } = this.#context.cluster
+    return this.#known?.lineage === timeline && this.#known?.incarnation === primary?.incarnation ? this.#known : undefined
   }
 
   /** Whether a query is under way, or about to be sent. */
@@ -141,23 +141,23 @@ export class PositionQueries<L extends Lease, N extends EngineNode<L>> {
   #enter(primary: Node, { seen, ended }: LatestAnswer): Latest | undefined {
     const { cluster } = this.#context
     const { incarnation } = seen
-    const lineage = writesOf(seen)
+    const timeline = writesOf(seen)
     const position = cluster.positionOf(seen)
-    if (lineage === undefined || position === undefined) return undefined
-    if (primary !== cluster.primary || lineage !== cluster.lineage) return undefined
+    if (timeline === undefined || position === undefined) return undefined
+    if (primary !== cluster.primary || timeline !== cluster.timeline) return undefined
 
     // A read waits for a replica as long as the primary would take. One slow poll must not raise that for a whole chain of reads.
     primary.health.noteLatency(seen.receivedAt - seen.sentAt)
 
     const known = this.#known
-    const isSameLog = known?.lineage === lineage && known.incarnation === incarnation
+    const isSameLog = known?.lineage === timeline && known.incarnation === incarnation
     if (isSameLog && ended !== undefined && ended === known.ended) return known
 
     for (const entry of position.entries) cluster.primaryAt(entry.lineage, entry.offset, seen.sentAt)
-    const offset = position.offsetIn(lineage)!
-    this.#context.router.waitingRoom.onWanted(lineage, offset, false)
-    const others = position.entries.length === 1 ? undefined : position.without(Position.at(lineage, offset))
-    this.#known = { lineage, offset, others, incarnation, ended }
+    const offset = position.offsetIn(timeline)!
+    this.#context.router.waitingRoom.onWanted(timeline, offset, false)
+    const others = position.entries.length === 1 ? undefined : position.without(Position.at(timeline, offset))
+    this.#known = { lineage: timeline, offset, others, incarnation, ended }
     return this.#known
   }
 }

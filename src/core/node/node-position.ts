@@ -16,12 +16,12 @@ import type { Executed, Observation } from '../position/timeline.js'
 
 export class NodePosition {
   /**
-   * The name of the timeline that `applied` belongs to. On PostgreSQL, a *lineage* is the system identifier and the
-   * timeline ID (`epoch`). With GTIDs, it is one source UUID in one incarnation of the primary. `undefined`: not known, so
+   * The name of the timeline that `applied` belongs to. On PostgreSQL, it consists of the system identifier and the
+   * timeline ID. With GTIDs, it is one source UUID in one incarnation of the primary. `undefined`: not known, so
    * the node counts as behind.
    */
-  lineage: string | undefined
-  /** The LSN up to which the node's readers see all writes. With GTIDs: the transaction number in `lineage`. */
+  timeline: string | undefined
+  /** The LSN up to which the node's readers see all writes. With GTIDs: the transaction number in `timeline`. */
   applied: bigint | undefined
   /** When this process sent the last query that the node answered with a position. */
   locatedAt = Number.NEGATIVE_INFINITY
@@ -34,7 +34,7 @@ export class NodePosition {
 
   /** The node's last reported GTID set. `undefined`: the server has no GTIDs. */
   executed: Executed | undefined
-  /** The source UUID (*origin*) in `executed` that each lineage names. `undefined`: the node's GTID set proves nothing now. */
+  /** The source UUID (*origin*) in `executed` that each timeline names. `undefined`: the node's GTID set proves nothing now. */
   origins: ReadonlyMap<string, string> | undefined
   /** When the node was first seen to replicate from its present source, after another one. */
   pointedAt = Number.NEGATIVE_INFINITY
@@ -56,7 +56,7 @@ export class NodePosition {
   hasApplied(timeline: string, offset: bigint): boolean {
     const uuid = this.origins?.get(timeline)
     if (uuid !== undefined) return (this.executed!.applied.get(uuid) ?? 0n) >= offset
-    return this.lineage === timeline && this.applied !== undefined && this.applied >= offset
+    return this.timeline === timeline && this.applied !== undefined && this.applied >= offset
   }
 
   noteLocated(sentAt: number): void {
@@ -73,25 +73,25 @@ export class NodePosition {
     this.namesTimeline = timeline !== undefined
     if (this.#balanced) {
       // The next connection may reach another server, so nothing is remembered.
-      this.lineage = this.applied = undefined
+      this.timeline = this.applied = undefined
     } else if (timeline === undefined || applied === undefined) {
       // Unknown means not caught up. But until the node restarts its position only grows, so a proven position stays
       // proven.
-      if (!isSameIncarnation) this.lineage = this.applied = undefined
-    } else if (!isSameIncarnation || this.lineage !== timeline || this.applied === undefined || this.applied < applied) {
-      this.lineage = timeline
+      if (!isSameIncarnation) this.timeline = this.applied = undefined
+    } else if (!isSameIncarnation || this.timeline !== timeline || this.applied === undefined || this.applied < applied) {
+      this.timeline = timeline
       this.applied = applied
     }
   }
 
   /** Records an LSN that was proven later than its answer arrived. It counts only on the node's present timeline. */
   advance(timeline: string, applied: bigint): void {
-    if (this.lineage === timeline && !this.hasApplied(timeline, applied)) this.applied = applied
+    if (this.timeline === timeline && !this.hasApplied(timeline, applied)) this.applied = applied
   }
 
   /** Records the timeline of a server that refuses to tell its position. */
   noteTimelineOnly(timeline: string | undefined): void {
-    this.lineage = timeline
+    this.timeline = timeline
   }
 
   /** Raises `record`. After a restart or a change of role, only this answer counts. */
@@ -109,7 +109,7 @@ export class NodePosition {
 
   /** Sets what the node's GTID set proves, after a comparison with the primary's. `undefined`: nothing. */
   credit(timeline: string | undefined, applied: bigint | undefined, origins: ReadonlyMap<string, string> | undefined): void {
-    this.lineage = timeline
+    this.timeline = timeline
     this.applied = applied
     this.origins = origins
   }

@@ -28,11 +28,11 @@ function hashOf(text: string, characters: number): string {
 }
 
 /** The name under which positions carry the GTIDs of the source UUID `origin`, in this incarnation of the primary. */
-export function lineageIn(origin: string, incarnation: string): string {
+export function timelineIn(origin: string, incarnation: string): string {
   return `${hashOf(origin, ORIGIN_CHARACTERS)}.${hashOf(incarnation, INCARNATION_CHARACTERS)}`
 }
 
-/** The part of a lineage's name that stands for the source UUID. */
+/** The part of a timeline's name that stands for the source UUID. */
 export function originPart(timeline: string): string {
   return timeline.slice(0, ORIGIN_CHARACTERS)
 }
@@ -40,6 +40,6 @@ export function originPart(timeline: string): string {
 /** The timeline that a server writes, according to its observation: the value of `Lease.writes`. `undefined` on a replica. */
 export function writesOf({ role, system, epoch, executed, incarnation }: Observation): string | undefined {
   if (role !== 'primary') return undefined
-  if (executed !== undefined) return lineageIn(executed.own[0]!, incarnation)
+  if (executed !== undefined) return timelineIn(executed.own[0]!, incarnation)
   return epoch === undefined ? undefined : lineageOf(system, epoch)
 }

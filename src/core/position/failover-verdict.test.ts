@@ -5,8 +5,8 @@ import { type Ancestor, Ancestry } from './failover-verdict.js'
 import { lineageOf } from './timeline.js'
 
 const T3 = lineageOf(SYSTEM, 3)
-const exactly = (lineage: string, includedUpTo: bigint): Ancestor => ({ lineage, includedUpTo, exact: true })
-const atLeast = (lineage: string, includedUpTo: bigint): Ancestor => ({ lineage, includedUpTo, exact: false })
+const exactly = (timeline: string, includedUpTo: bigint): Ancestor => ({ timeline, includedUpTo, exact: true })
+const atLeast = (timeline: string, includedUpTo: bigint): Ancestor => ({ timeline, includedUpTo, exact: false })
 
 test('with an exact branch point, offsets up to it are preserved and later ones possibly lost', () => {
   const ancestry = new Ancestry(T2, [exactly(T1, 100n)], true)
@@ -50,7 +50,7 @@ test('an exact branch point becomes a lower bound after the next promotion', () 
 })
 
 test('learn keeps exact branch points and the greatest lower bound, in any order', () => {
-  const bound = fc.record({ lineage: fc.constant(T1), includedUpTo: fc.bigInt(0n, 90n), exact: fc.constant(false) })
+  const bound = fc.record({ timeline: fc.constant(T1), includedUpTo: fc.bigInt(0n, 90n), exact: fc.constant(false) })
   fc.assert(
     fc.property(fc.array(bound), fc.array(bound), fc.boolean(), (before, after, exact) => {
       const ancestry = new Ancestry(T2)

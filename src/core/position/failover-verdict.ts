@@ -24,16 +24,16 @@ export type Verdict =
 
 /** An older history that the present history descends from. */
 export interface Ancestor {
-  readonly lineage: string
+  readonly timeline: string
   /** The present history contains everything up to and including this offset of the older one. */
   readonly includedUpTo: bigint
   /** `true`: the present history branched off exactly at `includedUpTo`. `false`: it branched off there or later. */
   readonly exact: boolean
 }
 
-/** Which older histories the history `lineage` descends from, and where it branched off from each. */
+/** Which older timelines `timeline` descends from, and where it branched off from each. */
 export class Ancestry {
-  readonly lineage: string
+  readonly timeline: string
   readonly #ancestors = new Map<string, Ancestor>()
   /**
    * Whether all older histories are listed, each with its exact branch point. Then any history that is not
@@ -42,9 +42,9 @@ export class Ancestry {
   complete: boolean
 
   constructor(timeline: string, ancestors: readonly Ancestor[] = [], complete = false) {
-    this.lineage = timeline
+    this.timeline = timeline
     this.complete = complete
-    for (const ancestor of ancestors) this.#ancestors.set(ancestor.lineage, ancestor)
+    for (const ancestor of ancestors) this.#ancestors.set(ancestor.timeline, ancestor)
   }
 
   /**
@@ -53,10 +53,10 @@ export class Ancestry {
    */
   learn(ancestors: readonly Ancestor[], complete: boolean): void {
     for (const ancestor of ancestors) {
-      const known = this.#ancestors.get(ancestor.lineage)
+      const known = this.#ancestors.get(ancestor.timeline)
       if (known?.exact) continue
       if (ancestor.exact || known === undefined || known.includedUpTo < ancestor.includedUpTo) {
-        this.#ancestors.set(ancestor.lineage, ancestor)
+        this.#ancestors.set(ancestor.timeline, ancestor)
       }
     }
     this.complete ||= complete
@@ -71,12 +71,12 @@ export class Ancestry {
    * history branches off at `applied` or later.
    */
   continuedBy(promoted: string, applied: bigint): Ancestry {
-    const kept = [...this.#ancestors.values()].map(({ lineage, includedUpTo }) => ({
-      lineage,
+    const kept = [...this.#ancestors.values()].map(({ timeline, includedUpTo }) => ({
+      timeline,
       includedUpTo: includedUpTo < applied ? includedUpTo : applied,
       exact: false,
     }))
-    return new Ancestry(promoted, [...kept, { lineage: this.lineage, includedUpTo: applied, exact: false }])
+    return new Ancestry(promoted, [...kept, { timeline: this.timeline, includedUpTo: applied, exact: false }])
   }
 
   /** Where the present history branched off from the older `timeline`. `undefined`: that history is not listed. */
@@ -86,11 +86,11 @@ export class Ancestry {
 
   /** Decides whether the present history contains the write at `offset` of `timeline`. */
   verdict(timeline: string, offset: bigint): Verdict {
-    if (timeline === this.lineage) return 'preserved'
-    if (splitTimeline(timeline)?.system !== splitTimeline(this.lineage)?.system) return 'foreign'
-    if (timeline === cutOffFrom(this.lineage)) return 'possibly-lost'
+    if (timeline === this.timeline) return 'preserved'
+    if (splitTimeline(timeline)?.system !== splitTimeline(this.timeline)?.system) return 'foreign'
+    if (timeline === cutOffFrom(this.timeline)) return 'possibly-lost'
     // The record of a history lists only histories that began before it.
-    if (isLater(timeline, this.lineage)) return 'unknown'
+    if (isLater(timeline, this.timeline)) return 'unknown'
     const ancestor = this.#ancestors.get(timeline)
     if (ancestor === undefined) return this.complete ? 'foreign' : 'unknown'
     if (offset <= ancestor.includedUpTo) return 'preserved'

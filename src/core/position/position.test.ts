@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest'
 import { type Ordering, Position } from './position.js'
 
 const MAX = 2n ** 64n - 1n
-/** Only a few lineages and offsets, so that every ordering occurs often. */
+/** Only a few timelines and offsets, so that every ordering occurs often. */
 const small = fc
   .array(fc.record({ lineage: fc.constantFrom('a', 'b', 'c'), offset: fc.bigInt(0n, 3n) }), { maxLength: 4 })
   .map(entries => Position.of(entries))

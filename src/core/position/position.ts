@@ -2,17 +2,17 @@
  * A position is a place in one log, or in several logs. It says how far a node has got, or which writes a
  * session must see.
  *
- * A position maps a *lineage* to a 64-bit offset. A lineage is one line of history with totally ordered
+ * A position maps a *timeline* to a 64-bit offset. A timeline is one line of history with totally ordered
  * offsets:
  *
  * - PostgreSQL: one timeline of one system (`<system id>/<timeline>`)
- * - several regions that take writes: at least one lineage for each region
+ * - several regions that take writes: at least one timeline for each region
  *
- * Offsets of different lineages are never compared. So the order of positions is partial. This protects users after a
+ * Offsets of different timelines are never compared. So the order of positions is partial. This protects users after a
  * failover: a server that still has the old history never counts as caught up with the new one.
  *
- * Positions are compared lineage by lineage. The join of two positions takes the greater offset of each
- * lineage. So joining is commutative, associative and idempotent. Tokens may arrive twice, late or in any
+ * Positions are compared timeline by timeline. The join of two positions takes the greater offset of each
+ * timeline. So joining is commutative, associative and idempotent. Tokens may arrive twice, late or in any
  * order.
  *
  * **Example.** Ann writes at LSN 90 of timeline 1. A standby is promoted at LSN 80, and timeline 2 reaches LSN 100.
@@ -26,13 +26,13 @@ export type Ordering = 'before' | 'equal' | 'after' | 'incomparable'
 
 /** An offset on one timeline. */
 export interface PositionEntry {
-  /** The name of a log with totally ordered offsets; at most {@link MAX_TIMELINE_BYTES} bytes of UTF-8. */
+  /** The timeline's name; at most {@link MAX_TIMELINE_BYTES} bytes of UTF-8. */
   readonly lineage: string
   /** Unsigned 64-bit offset in the log. */
   readonly offset: bigint
 }
 
-/** The longest name of a lineage that a token can carry, in bytes of UTF-8. */
+/** The longest name of a timeline that a token can carry, in bytes of UTF-8. */
 export const MAX_TIMELINE_BYTES = 48
 /** An offset that means: an unknown place in this log. No replica reaches it, since it is greater than every real offset. */
 export const MAX_OFFSET = 0xffff_ffff_ffff_ffffn
@@ -49,10 +49,10 @@ export class Position {
     this.entries = entries
   }
 
-  /** The position at `offset` in the log `lineage`. Throws `RangeError` when the offset does not fit 64 unsigned bits. */
-  static at(lineage: string, offset: bigint): Position {
+  /** The position at `offset` on `timeline`. Throws `RangeError` when the offset does not fit 64 unsigned bits. */
+  static at(timeline: string, offset: bigint): Position {
     if (offset < 0n || offset > MAX_OFFSET) throw new RangeError(`offset ${offset} does not fit in 64 unsigned bits`)
-    return new Position([{ lineage, offset }])
+    return new Position([{ lineage: timeline, offset }])
   }
 
   /**
@@ -73,12 +73,12 @@ export class Position {
     if (!(Number.isInteger(count) && count >= 1 && count <= positions.length)) {
       throw new RangeError(`count is ${count}; expected a whole number from 1 to ${positions.length}`)
     }
-    const lineages = new Set(positions.flatMap(({ entries }) => entries.map(({ lineage }) => lineage)))
+    const timelines = new Set(positions.flatMap(({ entries }) => entries.map(({ lineage }) => lineage)))
     const shared: PositionEntry[] = []
-    for (const lineage of lineages) {
-      const offsets = positions.flatMap(position => position.offsetIn(lineage) ?? [])
+    for (const timeline of timelines) {
+      const offsets = positions.flatMap(position => position.offsetIn(timeline) ?? [])
       const offset = offsets.sort((a, b) => (a < b ? 1 : a > b ? -1 : 0))[count - 1]
-      if (offset !== undefined) shared.push({ lineage, offset })
+      if (offset !== undefined) shared.push({ lineage: timeline, offset })
     }
     return Position.of(shared)
   }
@@ -87,11 +87,11 @@ export class Position {
     return this.entries.length === 0
   }
 
-  /** This position's offset in the log `lineage`. `undefined`: this position has no entry for that log. */
-  offsetIn(lineage: string): bigint | undefined {
+  /** This position's offset on `timeline`. `undefined`: this position has no entry for that timeline. */
+  offsetIn(timeline: string): bigint | undefined {
     const { entries } = this
     // An iterator would be most of this method's cost, and every statement comes here.
-    for (let i = 0; i < entries.length; i++) if (entries[i]!.lineage === lineage) return entries[i]!.offset
+    for (let i = 0; i < entries.length; i++) if (entries[i]!.lineage === timeline) return entries[i]!.offset
     return undefined
   }
 

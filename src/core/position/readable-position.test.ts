@@ -1,11 +1,11 @@
 import { expect, test } from 'vitest'
-import { lineageIn } from './executed.js'
+import { timelineIn } from './executed.js'
 import { MAX_OFFSET, Position } from './position.js'
 import { readablePosition } from './readable-position.js'
 import { lineageOf } from './timeline.js'
 
 const timeline = (id: number, system = '7725432731323357623') => lineageOf(system, id)
-const gtids = lineageIn('3e11fa47-71ca-11e1-9e33-c80aa9429562', 'first start')
+const gtids = timelineIn('3e11fa47-71ca-11e1-9e33-c80aa9429562', 'first start')
 
 test.each([
   ['0/1BC9E50, timeline 1', Position.at(timeline(1), 29_138_512n)],

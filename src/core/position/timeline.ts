@@ -119,9 +119,9 @@ export function renumbered(timelineId: number): number {
   return Number((timelineId + 0.001).toFixed(3))
 }
 
-/** The name that positions use for the timeline `epoch` of `system`. See `position.ts`. */
-export function lineageOf(system: string, epoch: number): string {
-  return `${system}/${epoch}`
+/** The name that positions use for the timeline `timelineId` of `system`. See `position.ts`. */
+export function lineageOf(system: string, timelineId: number): string {
+  return `${system}/${timelineId}`
 }
 
 /** MySQL's name, and PostgreSQL's. Tokens contain both, so they cannot change. */
@@ -176,10 +176,10 @@ export function hadApplied({ system, epoch, applied }: Observation, timeline: st
  */
 export type Probe = (nodeId: string, timeoutMs: number) => Promise<Observation>
 
-/** With GTIDs, a lineage begins with a hash of the source UUID, of this length (`executed.ts`). */
+/** With GTIDs, a timeline's name begins with a hash of the source UUID, of this length (`executed.ts`). */
 export const ORIGIN_CHARACTERS = 8
 
-/** The part of a timeline's name that identifies the incarnation. `undefined`: {@link lineageIn} did not make the name. */
+/** The part of a timeline's name that identifies the incarnation. `undefined`: {@link timelineIn} did not make the name. */
 export function incarnationPart(timeline: string): string | undefined {
   return timeline[ORIGIN_CHARACTERS] === '.' ? timeline.slice(ORIGIN_CHARACTERS + 1) : undefined
 }

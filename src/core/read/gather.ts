@@ -182,7 +182,7 @@ async function queryPosition<L extends Lease>(
 function freshest<L extends Lease>(answers: readonly Answered<L>[], fence: Fence, cluster: Cluster): Answered<L> | undefined {
   let best: Answered<L> | undefined
   for (const answer of answers) {
-    if (answer.position.offsetIn(cluster.lineage ?? '') === undefined) return undefined
+    if (answer.position.offsetIn(cluster.timeline ?? '') === undefined) return undefined
     if (!admits(fence, answer.node)) continue
 
     const order = best === undefined ? 'after' : answer.position.compare(best.position)

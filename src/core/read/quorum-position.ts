@@ -48,20 +48,20 @@ export async function proveTimeline(
   cluster: Cluster,
   server: Pick<EngineNode<Lease>, 'newestTimeline'>,
 ): Promise<Position> {
-  const { lineage } = cluster
+  const { timeline } = cluster
   const { applied, incarnation } = seen
-  const wasSeenFollowing = node.role === 'replica' && node.incarnation === incarnation && node.position.lineage === lineage
-  if (lineage === undefined || applied === undefined || !wasSeenFollowing)
+  const wasSeenFollowing = node.role === 'replica' && node.incarnation === incarnation && node.position.timeline === timeline
+  if (timeline === undefined || applied === undefined || !wasSeenFollowing)
     throw new UnprovenPosition(`this process has not seen ${node.id} replicate from the primary since either was started`)
-  if (node.position.hasApplied(lineage, applied)) return Position.at(lineage, applied)
+  if (node.position.hasApplied(timeline, applied)) return Position.at(timeline, applied)
 
   const newest = await server.newestTimeline?.(incarnation).catch((cause: Error) => {
     throw new UnprovenPosition(`the timeline of ${node.id} could not be read (${cause.message})`, { cause })
   })
   // The server's files do not know that Tidemark has renumbered a timeline, as from 2 to 2.001.
-  const followed = Math.floor(splitTimeline(lineage)!.timelineId)
+  const followed = Math.floor(splitTimeline(timeline)!.timelineId)
   if (newest !== followed) throw new UnprovenPosition(`${node.id} may have followed a newer primary than this process knows`)
 
-  cluster.standbyAt(node, incarnation, lineage, applied)
-  return Position.at(lineage, applied)
+  cluster.standbyAt(node, incarnation, timeline, applied)
+  return Position.at(timeline, applied)
 }

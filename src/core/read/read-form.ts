@@ -76,14 +76,14 @@ export interface SentRead {
   readonly fence: Fence
   readonly doubts: number
   /** The timeline that the node's log belongs to; `undefined` when it is not known. */
-  readonly lineage: string | undefined
+  readonly timeline: string | undefined
 }
 
 /**
  * Updates the session after a read. For monotonic reads, the session remembers a position that includes what the read
  * has shown. If the primary has reported its position, the session knows again where all its writes are.
  */
-export function enterRead<R>(session: Session, { form, fence, doubts, lineage }: SentRead, answer: ReadAnswer<R>): void {
+export function enterRead<R>(session: Session, { form, fence, doubts, timeline }: SentRead, answer: ReadAnswer<R>): void {
   const monotonic = session.guarantee === 'monotonic-reads'
   if (form === 'settling') {
     const { captured } = answer
@@ -92,7 +92,7 @@ export function enterRead<R>(session: Session, { form, fence, doubts, lineage }:
     if (monotonic) session.causal.saw(captured)
   } else if (monotonic) {
     // The read's rows have no known upper bound. So only the primary is certain not to show an older state next time.
-    if (answer.bound === undefined) session.causal.sawUnbounded(lineage)
+    if (answer.bound === undefined) session.causal.sawUnbounded(timeline)
     else session.causal.saw(answer.bound)
   }
 }

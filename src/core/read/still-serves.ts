@@ -10,7 +10,7 @@ import type { Rung } from '../routing/ladder.js'
 export function stillServes(cluster: Cluster, node: Node, lease: Lease, rung: Rung, fence: Fence): boolean {
   // A silent primary serves a read on any connection that it would take a write on.
   if (node === cluster.primary && !node.health.reachable)
-    return lease.incarnation === node.incarnation && lease.writes === cluster.lineage
+    return lease.incarnation === node.incarnation && lease.writes === cluster.timeline
 
   const hasRestarted = !node.balanced && lease.incarnation !== node.incarnation
   if (!node.usable || hasRestarted) return false

@@ -186,9 +186,9 @@ export class Regions {
 
   /** @internal Whether `history` has positions of other regions that are not known to have arrived here. */
   lacks(history: History): boolean {
-    const { system, lineage } = this.#options.cluster
+    const { system, timeline } = this.#options.cluster
     const remote = remoteIn(history, system)
-    return !remote.isZero && this.#arrivals.find(remote, lineage) === undefined
+    return !remote.isZero && this.#arrivals.find(remote, timeline) === undefined
   }
 
   /**
@@ -196,12 +196,12 @@ export class Regions {
    * regions. Returns whether that is only an assumption, which a real read would have to check first.
    */
   assumeArrived(causal: CausalHistory): boolean {
-    const { system, lineage } = this.#options.cluster
+    const { system, timeline } = this.#options.cluster
     const all = remoteIn(causal.history, system)
     const remote = all.without(this.#orphansIn(all))
-    const here = remote.isZero ? Position.zero : this.#arrivals.find(remote, lineage)
+    const here = remote.isZero ? Position.zero : this.#arrivals.find(remote, timeline)
 
-    causal.arrived(remote.join(SOMEWHERE), here ?? this.#arrivals.latest(lineage), true)
+    causal.arrived(remote.join(SOMEWHERE), here ?? this.#arrivals.latest(timeline), true)
     return here === undefined || causal.isUnsureOfRemote
   }
 
@@ -214,13 +214,13 @@ export class Regions {
   #missing(session: Session): Missing | undefined {
     const { cluster, others } = this.#options
     // Most users never travel. For them, no position needs to be parsed.
-    if (!session.causal.isUnsureOfRemote && !someTimeline(session.history, each => each !== cluster.lineage)) return undefined
+    if (!session.causal.isUnsureOfRemote && !someTimeline(session.history, each => each !== cluster.timeline)) return undefined
 
     const remote = remoteIn(session.history, cluster.system)
     const isUnsure = this.isUnsure(session)
     if (remote.isZero && !isUnsure) return undefined
 
-    const here = this.#arrivals.find(remote, cluster.lineage)
+    const here = this.#arrivals.find(remote, cluster.timeline)
     // An earlier request of the session has asked already. A region still cannot be reached, so the answer would be the same.
     const wasQueried = session.causal.isUnsureOfRemote && session.causal.lacksAbroad && others.some(other => !other.isReachable)
     if (here !== undefined && wasQueried) return undefined
@@ -231,7 +231,7 @@ export class Regions {
 
   async #arrive(session: Session, { remote, isUnsure }: Missing, isRead: boolean): Promise<GoOn> {
     const { cluster, clock } = this.#options
-    const present = () => cluster.lineage
+    const present = () => cluster.timeline
     // Most often it is here already, and this process only does not know that yet.
     const atOnce = await this.#arrivals.until(remote, present, () => true)
     if (atOnce !== undefined && !isUnsure) return () => this.#enter(session, remote, atOnce)
@@ -266,7 +266,7 @@ export class Regions {
     const startedAt = clock.now()
     const isSkipped = limitMs() === 0
     const isOver = () => clock.now() - startedAt >= limitMs()
-    const here = await this.#arrivals.until(needed, () => cluster.lineage, isOver)
+    const here = await this.#arrivals.until(needed, () => cluster.timeline, isOver)
     if (here !== undefined) return { here, wait: 'succeeded' }
     if (isSkipped && limitMs() === 0) return { wait: 'skipped' }
 

@@ -145,7 +145,7 @@ function describePosition(node: Node): string {
   if (node.balanced) return 'several servers behind one address, checked on each connection'
   return node.position.applied === undefined
     ? 'at an unknown position'
-    : `at ${readablePosition(`${node.position.lineage}@${node.position.applied}`)}`
+    : `at ${readablePosition(`${node.position.timeline}@${node.position.applied}`)}`
 }
 
 function describeFence(fence: Fence): string {

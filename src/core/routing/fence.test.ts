@@ -58,7 +58,7 @@ describe('a position of an older history', () => {
     const cluster = clusterAt(100, 80, 50)
     cluster.lose(cluster.node('p'), { reason: 'cut' })
     promote(cluster, 'r1', answer('primary', 200, 1, { epoch: 2 }))
-    if (exact) cluster.learnAncestry(T2, [{ lineage: T1, includedUpTo: 80n, exact: true }], true)
+    if (exact) cluster.learnAncestry(T2, [{ timeline: T1, includedUpTo: 80n, exact: true }], true)
     return cluster
   }
   const fence = (history: History, cluster = promoted(), scopes?: readonly number[]) =>

@@ -116,7 +116,7 @@ export function fenceOf(history: History, guarantee: Guarantee, cluster: Cluster
  * as the present one.
  */
 export function isPresent(timeline: string, cluster: Cluster): boolean {
-  return cluster.lineage === undefined || cluster.isWritten(timeline)
+  return cluster.timeline === undefined || cluster.isWritten(timeline)
 }
 
 /**
@@ -128,7 +128,7 @@ export function isPresent(timeline: string, cluster: Cluster): boolean {
 export function isLeftMeanwhile(fence: Fence, cluster: Cluster, node: Node | undefined): boolean {
   // The fence names a later history than this router knows. Only a node that has applied the position proves
   // that it showed the write. The primary that this router knows is outdated and lacks it.
-  if (fence.kind === 'at' && isLater(fence.lineage, cluster.lineage)) return node !== undefined && !opens(fence, node)
+  if (fence.kind === 'at' && isLater(fence.lineage, cluster.timeline)) return node !== undefined && !opens(fence, node)
   if (node !== undefined && isReplaced(fence, cluster, node)) return true
   if (fence.withoutObjects !== undefined) return fence.withoutObjects.entries.some(entry => isLeft(entry, cluster))
   if (fence.kind === 'at') return isLeft(fence, cluster) || fence.others?.entries.some(entry => isLeft(entry, cluster)) === true
@@ -168,7 +168,7 @@ function isLeft({ lineage, offset }: PositionEntry, cluster: Cluster): boolean {
  * old position, that position is replaced by one in the new history. Otherwise it stays.
  */
 export function translate(position: Position, cluster: Cluster): Position {
-  const { lineage: present } = cluster
+  const { timeline: present } = cluster
   if (present === undefined || position.entries.every(({ lineage }) => lineage === present)) return position
   // After a promotion the log's offsets continue. So a preserved position has the same offset in the present
   // history.
@@ -194,7 +194,7 @@ export function keptOf(position: Position, cluster: Cluster): Position {
 
 /** Whether a position may come from a later primary than this router knows. Lives of servers have no order to tell by. */
 function mayBeLater({ lineage, offset }: PositionEntry, cluster: Cluster): boolean {
-  return cluster.numbering === undefined ? isLater(lineage, cluster.lineage) : cluster.verdict(lineage, offset) === 'unknown'
+  return cluster.numbering === undefined ? isLater(lineage, cluster.timeline) : cluster.verdict(lineage, offset) === 'unknown'
 }
 
 function primaryFence(position: Position): Fence {
@@ -214,7 +214,7 @@ function fenceOfOlder(history: History, needed: Position, cluster: Cluster): Fen
   // The token comes from a later history than this router knows. A node that has applied the position may
   // serve. The primary that this router knows is outdated and may not. Before it comes to this, the caller has
   // asked every node for its position again.
-  if (settled && !history.uncertain && !cluster.primary?.usable && isLater(first.lineage, cluster.lineage)) {
+  if (settled && !history.uncertain && !cluster.primary?.usable && isLater(first.lineage, cluster.timeline)) {
     return { kind: 'at', ...first }
   }
 

@@ -15,7 +15,7 @@ import { Router } from './router.js'
 import { sessionCache } from './session-cache.js'
 import { sticky } from './sticky.js'
 
-const at = (offset: number, lineage = T1): Fence => ({ kind: 'at', lineage, offset: BigInt(offset) })
+const at = (offset: number, timeline = T1): Fence => ({ kind: 'at', lineage: timeline, offset: BigInt(offset) })
 const PRIMARY: Fence = { kind: 'primary' }
 const LOST: Fence = { kind: 'possibly-lost', position: Position.at(T1, 80n), verdict: 'possibly-lost' }
 

@@ -12,7 +12,7 @@ import { replica } from './replica.js'
 import { sessionCache } from './session-cache.js'
 import { wait } from './wait.js'
 
-const at = (offset: number, lineage = T1): Fence => ({ kind: 'at', lineage, offset: BigInt(offset) })
+const at = (offset: number, timeline = T1): Fence => ({ kind: 'at', lineage: timeline, offset: BigInt(offset) })
 const PRIMARY: Fence = { kind: 'primary' }
 const LOST: Fence = { kind: 'possibly-lost', position: Position.at(T2, 1n), verdict: 'foreign' }
 
@@ -333,7 +333,7 @@ describe('sessionCache', () => {
     promote(cluster, 'r1', answer('primary', 90, 5, { epoch: 2 }))
     // The ancestry of the new history is not known yet.
     expect(take(sessionCache(), cluster, at(60, T2), { cached })).toBe('pass')
-    cluster.learnAncestry(T2, [{ lineage: T1, includedUpTo, exact: true }], true)
+    cluster.learnAncestry(T2, [{ timeline: T1, includedUpTo, exact: true }], true)
     expect(take(sessionCache(), cluster, at(60, T2), { cached })).toBe(step)
   })
 })

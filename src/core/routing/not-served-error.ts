@@ -38,9 +38,9 @@ export function notServed(walk: Walk, cluster: Cluster): NotServedError {
   const required = requiredBy(walk.request.fence)
   const nodes = cluster.nodes.map(node => {
     const where =
-      node.position.lineage === undefined
+      node.position.timeline === undefined
         ? 'position not known'
-        : `at ${readablePosition(`${node.position.lineage}@${node.position.applied}`)}`
+        : `at ${readablePosition(`${node.position.timeline}@${node.position.applied}`)}`
     return `${node.id}: ${node.usable ? `${node.role}, ${where}` : node.problem?.reason}`
   })
   return new NotServedError(required, nodes, walk.waitedMs, { cause: walk.lastCause, why })
@@ -57,7 +57,7 @@ function whyNotPrimary({ request, excluded, primaryCause, reroutes, isLastResort
   const subject = `the primary (${primary.id})`
   const failure = primaryCause instanceof Error ? ` (${primaryCause.message})` : ''
   if (excluded?.has(primary)) return `${subject} failed to run it${failure}`
-  if (fence.kind === 'at' && isLater(fence.lineage, cluster.lineage))
+  if (fence.kind === 'at' && isLater(fence.lineage, cluster.timeline))
     return `${subject} was replaced, and its successor cannot be reached`
   if (!primary.usable) return `${subject} ${primary.health.reachable ? 'cannot be used' : 'does not respond'}`
   return `${subject} is busy, and had no free slot within the limits maxInFlight and turnMs`

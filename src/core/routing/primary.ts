@@ -110,5 +110,5 @@ export function usablePrimary(situation: Situation): Node | undefined {
     // The session may have written on a successor. Only a poll's answer could rule that out.
     if (fence.kind === 'primary' && fence.position?.entries.some(({ lineage }) => !cluster.isWritten(lineage))) return undefined
   }
-  return fence.kind === 'at' && isLater(fence.lineage, cluster.lineage) ? undefined : node
+  return fence.kind === 'at' && isLater(fence.lineage, cluster.timeline) ? undefined : node
 }

@@ -10,7 +10,7 @@ import { primary } from './primary.js'
 import { checkQuorums, type Quorum, quorum } from './quorum.js'
 import { appliedOn, COMMITTED } from './write-policy.js'
 
-const at = (offset: number, lineage = T1): Fence => ({ kind: 'at', lineage, offset: BigInt(offset) })
+const at = (offset: number, timeline = T1): Fence => ({ kind: 'at', lineage: timeline, offset: BigInt(offset) })
 
 function step(rung: Quorum, cluster: Cluster, other: Partial<Situation> = {}) {
   const fixed = { now: 10, excluded: undefined, fallbacksInFlight: 0, ownInFlight: 0, pinShare: 0, cached: undefined, turn: 0 }

@@ -22,7 +22,7 @@ import { Router } from './router.js'
 import { wait } from './wait.js'
 import type { ReadRequest } from './walk.js'
 
-const at = (offset: number, lineage = T1): Fence => ({ kind: 'at', lineage, offset: BigInt(offset) })
+const at = (offset: number, timeline = T1): Fence => ({ kind: 'at', lineage: timeline, offset: BigInt(offset) })
 const LOST: Fence = { kind: 'possibly-lost', position: Position.at(T2, 1n), verdict: 'foreign' }
 
 /** Rather a wait than the primary. */

@@ -647,7 +647,7 @@ describe('writes of other devices', () => {
 
 test('a read without a bound leaves the session uncertain, until the history that it has shown is settled', () => {
   const session = bench().session(undefined, { guarantee: 'monotonic-reads' })
-  const read = { form: 'bounded', fence: { kind: 'none' }, doubts: session.causal.doubts, lineage: T1 } as const
+  const read = { form: 'bounded', fence: { kind: 'none' }, doubts: session.causal.doubts, timeline: T1 } as const
   enterRead(session, read, { result: undefined, bound: undefined })
   expect(session.history).toMatchObject({ uncertain: true, reads: Position.at(T1, MAX_OFFSET) })
   // Another history does not settle it, unless the caller was told of the loss.

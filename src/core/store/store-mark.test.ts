@@ -25,7 +25,7 @@ function bench() {
     read: async () => ({ version: '1', isOver: true, writer: '', floor: undefined }),
     async saveFloor() {},
   }
-  const cluster = { primary: undefined, lineage: 'a', writable: true, isWritten: (timeline: string) => timeline === 'a' }
+  const cluster = { primary: undefined, timeline: 'a', writable: true, isWritten: (timeline: string) => timeline === 'a' }
   const mark = { row, clock, cluster, log, latestPosition: async () => at(9) }
   const stored = new StoredPositions(store, clock, 100, { log, mark })
 
@@ -59,7 +59,7 @@ test('a process that has stopped writing lets the mark end, and its next write w
 test('a mark on the former primary covers no write on the new one', async () => {
   const { cluster, write } = bench()
   await write()
-  cluster.lineage = 'b'
+  cluster.timeline = 'b'
   expect(await write()).toBe(1_050)
 })
 

@@ -64,13 +64,13 @@ export interface MarkRow {
 export interface MarkContext {
   readonly row: MarkRow
   readonly clock: Clock
-  readonly cluster: Pick<Cluster, 'primary' | 'lineage' | 'writable' | 'isWritten'>
+  readonly cluster: Pick<Cluster, 'primary' | 'timeline' | 'writable' | 'isWritten'>
   readonly log: Pick<OperatorLog, 'warn' | 'info'>
   /** A position that includes every commit that was acknowledged before this call. `undefined`: not known. */
   latestPosition(): Promise<Position | undefined>
 }
 
 /** Changes when the primary restarts or is replaced. What a process knows of the mark holds for one term only. */
-export function termOf({ primary, lineage }: MarkContext['cluster']): string {
-  return `${lineage} ${primary?.incarnation}`
+export function termOf({ primary, timeline }: MarkContext['cluster']): string {
+  return `${timeline} ${primary?.incarnation}`
 }

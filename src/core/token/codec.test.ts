@@ -17,7 +17,7 @@ const MAX = 2n ** 64n - 1n
 const clock = new VirtualClock()
 const codec = new TokenCodec({ secret: SECRET, clock })
 
-const lineage = fc.oneof(
+const timeline = fc.oneof(
   fc
     .tuple(fc.bigInt(0n, MAX + 5n), fc.integer({ min: 0, max: 2 ** 32 + 5 }))
     .map(([system, timelineId]) => `${system}/${timelineId}`),
@@ -26,7 +26,7 @@ const lineage = fc.oneof(
   fc.constantFrom(T1, T2, '', '01/1', '1/01', '\ufeffmark', '\ud800', 'ü'.repeat(24), 'ü'.repeat(25), 'x'.repeat(300)),
 )
 const position = (maxLength: number) =>
-  fc.array(fc.record({ lineage, offset: fc.bigInt(0n, MAX) }), { maxLength }).map(entries => Position.of(entries))
+  fc.array(fc.record({ lineage: timeline, offset: fc.bigInt(0n, MAX) }), { maxLength }).map(entries => Position.of(entries))
 const historyOf = (maxLength: number): fc.Arbitrary<History> =>
   fc.record({ writes: position(maxLength), reads: position(maxLength), uncertain: fc.boolean() })
 const user = fc.option(fc.string(), { nil: undefined })
@@ -251,13 +251,13 @@ describe('invalid input is refused, and no other error is thrown', () => {
     const body = (...rest: number[]) => signed(Buffer.concat([head, Uint8Array.from(rest)]))
     expect(rejection(body(0))).toBeUndefined()
     for (const rest of [
-      [255], // 255 lineages
+      [255], // 255 timelines
       [1, 0, 49], // a name of 49 bytes
       [1, 0, 5, 65], // a name that ends too early
-      [1, 2, 0], // a lineage of an unknown kind
+      [1, 2, 0], // a timeline of an unknown kind
       [1, 0, 1, 0xff], // not UTF-8
       [0, 1, 255], // 255 entries
-      [0, 1, 1, 0, 0, 0, 0, 0, 0, 0, 0, 1], // an entry of a lineage that is not there
+      [0, 1, 1, 0, 0, 0, 0, 0, 0, 0, 0, 1], // an entry of a timeline that is not there
     ]) {
       expect(rejection(body(...rest)), `${rest}`).toBe('malformed')
     }
@@ -455,7 +455,7 @@ describe('secretOrRandom', () => {
 test('marks that do not fit become part of the writes', () => {
   const codec = new TokenCodec({ secret: SECRET })
   const timelines = ['1', '2', '3', '4'].map(timelineId => `7000000000000000001/${timelineId}`)
-  const position = Position.of(timelines.map((lineage, i) => ({ lineage, offset: BigInt(i + 1) })))
+  const position = Position.of(timelines.map((timeline, i) => ({ lineage: timeline, offset: BigInt(i + 1) })))
   const marks = new Map(Array.from({ length: 8 }, (_, scope) => [scope, position] as const))
   const history = { writes: Position.zero, marks, reads: position, uncertain: false }
   const back = codec.decode(codec.encode(history))

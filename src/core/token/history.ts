@@ -172,7 +172,7 @@ export function mapHistory(history: History, change: (position: Position) => Pos
 }
 
 /**
- * Whether any position of the session's writes and reads belongs to a lineage for which `test` returns true. A lineage
+ * Whether any position of the session's writes and reads belongs to a timeline for which `test` returns true. A timeline
  * names one log, from one failover to the next.
  */
 export function someTimeline({ writes, marks, reads }: History, test: (timeline: string) => boolean): boolean {

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { answer, newCluster, SECRET, SYSTEM } from '../../../test/core/fixtures.js'
 import type { Cluster } from '../cluster/cluster.js'
-import { lineageIn } from '../position/executed.js'
+import { timelineIn } from '../position/executed.js'
 import { Position } from '../position/position.js'
 import { lineageOf } from '../position/timeline.js'
 import { fenceOf } from '../routing/fence.js'
@@ -11,13 +11,13 @@ import { TokenCodec } from './codec.js'
 import { EMPTY_HISTORY } from './history.js'
 
 const ORIGINS = ['a', 'b', 'c', 'd', 'e', 'f', 'g', 'h']
-const inIncarnation = (incarnation: string) => ORIGINS.map(origin => lineageIn(origin, incarnation))
+const inIncarnation = (incarnation: string) => ORIGINS.map(origin => timelineIn(origin, incarnation))
 
-/** The session of the next request, after writes in all these lineages. */
+/** The session of the next request, after writes in all these timelines. */
 function carried(timelines: readonly string[]): Session {
   const clock = new VirtualClock()
   const codec = new TokenCodec({ secret: SECRET, clock })
-  const writes = Position.of(timelines.map(lineage => ({ lineage, offset: 9n })))
+  const writes = Position.of(timelines.map(timeline => ({ lineage: timeline, offset: 9n })))
   const session = new Session({ codec, clock }, codec.encode({ ...EMPTY_HISTORY, writes }, { boundTo: 'ann' }), { user: 'ann' })
   expect(session.history.uncertain).toBe(true)
   return session
@@ -32,9 +32,9 @@ function numbered(incarnation: string, number: bigint): Cluster {
   return cluster
 }
 
-function inHistory(epoch: number): Cluster {
+function inHistory(timelineId: number): Cluster {
   const cluster = newCluster(0)
-  cluster.observe(cluster.node('p'), answer('primary', 5, 0, { epoch }))
+  cluster.observe(cluster.node('p'), answer('primary', 5, 0, { epoch: timelineId }))
   return cluster
 }
 

@@ -25,5 +25,5 @@ export function placeholdersFor(timelines: readonly string[], max: number): Posi
   const latestFirst = [...byHistory.values()].sort(
     (a, b) => (splitTimeline(b)?.timelineId ?? 0) - (splitTimeline(a)?.timelineId ?? 0),
   )
-  return Position.of(latestFirst.slice(0, max).map(lineage => ({ lineage, offset: MAX_OFFSET })))
+  return Position.of(latestFirst.slice(0, max).map(timeline => ({ lineage: timeline, offset: MAX_OFFSET })))
 }

@@ -437,7 +437,7 @@ export class Transaction<L extends Lease, K extends L = L> {
   #boundRead({ session }: Step, position: Position | undefined): void {
     if (session === undefined) return
 
-    if (position === undefined) session.causal.sawUnbounded(this.node.position.lineage)
+    if (position === undefined) session.causal.sawUnbounded(this.node.position.timeline)
     else session.causal.saw(position)
   }
 
@@ -516,7 +516,7 @@ export class Transaction<L extends Lease, K extends L = L> {
   /** Gives the position of the commit to every session that took part in the transaction. */
   #enter(position: Position | undefined, sentAt: number, acknowledged: boolean): Promise<unknown> | undefined {
     const { sessions, scopes } = this.#record
-    const commit = { node: this.node, sentAt, lineage: this.lease.writes, acknowledged }
+    const commit = { node: this.node, sentAt, timeline: this.lease.writes, acknowledged }
     if (sessions.length <= 1) return this.#host.commits.entered(sessions[0], position, scopes, commit)
     return Promise.all(sessions.map(session => this.#host.commits.entered(session, position, scopes, commit)))
   }

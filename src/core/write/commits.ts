@@ -19,7 +19,7 @@ export interface SentCommit {
   /** On this router's clock. */
   readonly sentAt: number
   /** The timeline that the server wrote. `undefined`: not known. */
-  readonly lineage: string | undefined
+  readonly timeline: string | undefined
   readonly acknowledged: boolean
   /** See `Consequences.isPrecaution`. */
   readonly isPending?: boolean | undefined
@@ -48,7 +48,7 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
     session: Session | undefined,
     position: Position | undefined,
     scopes: readonly ScopeId[] | undefined,
-    { node, sentAt, lineage, acknowledged, isPending, isSkimmedRead }: SentCommit,
+    { node, sentAt, timeline, acknowledged, isPending, isSkimmedRead }: SentCommit,
   ): Promise<void> | undefined {
     const { caches, cluster } = this.#context
     if (position !== undefined) this.#advancePrimary(position, sentAt, session)
@@ -64,12 +64,12 @@ export class Commits<L extends Lease, N extends EngineNode<L>> {
     if (session.user !== undefined) caches.writers.add(session.user, session.root.putOrigins)
     if (position !== undefined) return session.wrote(position, scopes, acknowledged && !isPending)
 
-    session.causal.doubt(lineage, acknowledged)
+    session.causal.doubt(timeline, acknowledged)
     session.reportWrite(!isPending)
     if (node.health.refusal !== undefined) return undefined
 
-    const storeNeedsPosition = acknowledged && lineage !== undefined && session.isStored
-    return storeNeedsPosition ? this.#retryPosition(session, node, lineage) : undefined
+    const storeNeedsPosition = acknowledged && timeline !== undefined && session.isStored
+    return storeNeedsPosition ? this.#retryPosition(session, node, timeline) : undefined
   }
 
   /** Notes that the primary's log has reached `position`, and has the replicas polled for it. */

@@ -16,7 +16,7 @@ import { timelineIdOf } from './server/decisions.js'
 
 /**
  * Returns the functions by which `src/core` connects to PostgreSQL servers, and reads their errors and timeline
- * histories. An epoch in `src/core` is a timeline in PostgreSQL. `onNode` gets each node before it opens a connection.
+ * histories. `onNode` gets each node before it opens a connection.
  * `onSchemaChange` is called when the log shows that the tables of statements must be learnt again (`table-log.ts`).
  */
 export function postgresEngine(

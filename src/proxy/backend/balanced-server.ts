@@ -40,11 +40,11 @@ export class BalancedServer {
   }
 
   /** Why it must serve no read at all. */
-  problemIn({ system, lineage }: Cluster): string | undefined {
+  problemIn({ system, timeline }: Cluster): string | undefined {
     const { seen } = this
     if (seen.system !== system) return 'belongs to another cluster'
     if (seen.role !== 'replica') return 'accepts writes'
-    return seen.epoch === undefined || lineageOf(seen.system, seen.epoch) === lineage ? undefined : 'follows another timeline'
+    return seen.epoch === undefined || lineageOf(seen.system, seen.epoch) === timeline ? undefined : 'follows another timeline'
   }
 
   /** Asks for the position, unless that query is under way. `isPoll`: also for the stored decisions, which renumber timelines. */

@@ -160,8 +160,8 @@ export class Connector {
 
   /** Whether the connection leads to the server that takes writes now. */
   isPrimary({ node, incarnation, writes }: ServerConnection): boolean {
-    const { primary, lineage } = this.#database.cluster
-    return primary?.role === 'primary' && (node === primary || incarnation === primary.incarnation) && writes === lineage
+    const { primary, timeline } = this.#database.cluster
+    return primary?.role === 'primary' && (node === primary || incarnation === primary.incarnation) && writes === timeline
   }
 
   /** Whether the server takes new connections. One that shuts down refuses them before it ends the old ones. */
@@ -182,7 +182,7 @@ export class Connector {
     const abort = () => own.abort(signal.reason)
     const { inFlight } = this.#database.executor
     const { incarnation = '' } = node
-    const writes = node.position.lineage
+    const writes = node.position.timeline
     const use = inFlight.enter(node, { incarnation, writes, release() {}, cut: abort }, false)
     signal.addEventListener('abort', abort)
     try {

@@ -36,7 +36,7 @@ export class Ticket implements SocketLease {
 
   constructor(node: Node) {
     this.incarnation = incarnationOf(node)
-    this.writes = node.role === 'primary' ? node.position.lineage : undefined
+    this.writes = node.role === 'primary' ? node.position.timeline : undefined
   }
 
   release(): void {}

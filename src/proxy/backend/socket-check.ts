@@ -65,7 +65,7 @@ export class SocketCheck {
     }
 
     connection.incarnation = incarnationOf(node)
-    connection.writes = node.role === 'primary' && !node.balanced ? node.position.lineage : undefined
+    connection.writes = node.role === 'primary' && !node.balanced ? node.position.timeline : undefined
   }
 
   async #compare(target: ProxyNode, startedAt: number, isStandby: boolean, since: number, signal: AbortSignal): Promise<void> {

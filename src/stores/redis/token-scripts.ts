@@ -1,9 +1,9 @@
 /**
  * The Lua scripts of `redisTokenStore`. Redis runs each script atomically.
  *
- * A user's hash has one field `=<lineage>` for each lineage, which is the name of a history of writes. A
- * failover begins a new one. The field's value is the offset in 16 lower-case hexadecimal digits, which sort
- * correctly as text. The field `@` names the incarnation of Redis in which the hash was written last (`incarnation.ts`).
+ * A user's hash has one field `=<timeline>` for each timeline. A failover begins a new one. The field's value is the
+ * offset in 16 lower-case hexadecimal digits, which sort correctly as text. The field `@` names the incarnation of Redis
+ * in which the hash was written last (`incarnation.ts`).
  */
 import { INCARNATION } from './incarnation.js'
 import { script } from './redis-client.js'

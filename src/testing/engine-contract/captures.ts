@@ -57,7 +57,7 @@ async function includesCommit(stage: Stage, asynchronous: boolean): Promise<void
   const [entry, ...others] = author.history.writes.entries
   assert.ok(entry !== undefined, 'the write must have a position')
   assert.deepEqual(others, [])
-  assert.equal(entry.lineage, before.epoch === undefined ? database.cluster.lineage : lineageOf(before.system, before.epoch))
+  assert.equal(entry.lineage, before.epoch === undefined ? database.cluster.timeline : lineageOf(before.system, before.epoch))
   // The replica had applied everything before the write. So the write's position must be beyond the replica's.
   assert.ok(entry.offset > appliedOf(before), `the write is at ${entry.offset}, which ${name} had applied before it`)
   assert.equal(await cluster.show(name, key), undefined)

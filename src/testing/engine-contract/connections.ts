@@ -19,7 +19,7 @@ export const connections: readonly ContractCase[] = [
         assert.equal(target.node.incarnation, lease.incarnation)
         assert.equal(lease.writes !== undefined, name === stage.cluster.primary)
         assert.equal(target.node.role, name === stage.cluster.primary ? 'primary' : 'replica')
-        if (lease.writes !== undefined) assert.equal(lease.writes, target.node.position.lineage)
+        if (lease.writes !== undefined) assert.equal(lease.writes, target.node.position.timeline)
         stage.release(lease)
       }
     },

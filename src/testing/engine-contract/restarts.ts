@@ -88,18 +88,18 @@ export const restarts: readonly ContractCase[] = [
       const [name] = cluster.replicas
       const opened = await stage.open()
       const { client, session, database, node } = opened
-      const before = database.cluster.lineage
+      const before = database.cluster.timeline
       await promote(stage, opened)
-      assert.notEqual(database.cluster.lineage, before, 'a promotion begins a new history')
+      assert.notEqual(database.cluster.timeline, before, 'a promotion begins a new history')
       const lease = await stage.acquire(node(name))
-      assert.equal(lease.writes, database.cluster.lineage)
+      assert.equal(lease.writes, database.cluster.timeline)
       stage.release(lease)
       await stage.until(() => !database.cluster.node(cluster.primary).usable, 'the old primary is refused')
       const key = stage.newKey()
       for (let i = 0; i < 5; i++) {
         const author = session()
         await client.write(author, key, `new ${i}`)
-        assert.equal(author.history.writes.entries[0]?.lineage, database.cluster.lineage)
+        assert.equal(author.history.writes.entries[0]?.lineage, database.cluster.timeline)
         assert.equal(await client.read(author, key), `new ${i}`)
       }
 

@@ -49,7 +49,7 @@ beforeEach(async () => {
 test('of decisions that are stored at once, the greatest number and all new numbers of timelines stay', async () => {
   const renumberedIds = Array.from({ length: 12 }, (_, i) => Number(`${i + 2}.001`))
   for (let i = 0; i < renumberedIds.length; i += 4) {
-    const decisions = renumberedIds.slice(i, i + 4).map((epoch, n) => ({ number: i + 4 - n, epoch }))
+    const decisions = renumberedIds.slice(i, i + 4).map((timelineId, n) => ({ number: i + 4 - n, epoch: timelineId }))
     await Promise.all(decisions.map(decision => as('app', client => storeDecision(client, decision))))
   }
   expect(await stored()).toEqual({ number: 12, renumberedIds })

@@ -179,7 +179,7 @@ export class Observer {
       this.#primaryIn = undefined
       return false
     }
-    const isFirst = isDeclared && cluster.lineage === undefined && follows === false
+    const isFirst = isDeclared && cluster.timeline === undefined && follows === false
     if (this.#primaryIn !== incarnation && !isFirst && !(isDeclared && peers().length === 0)) return false
     const server = this.pair.member!
     return !(await Promise.all(peers().map(peer => peer.replicatesFrom(server)))).includes(false)

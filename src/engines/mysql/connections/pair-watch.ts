@@ -54,7 +54,7 @@ export interface PairPeer {
 
 export interface PairContext {
   readonly node: Node
-  readonly cluster: Pick<Cluster, 'appointed' | 'primary' | 'lineage'>
+  readonly cluster: Pick<Cluster, 'appointed' | 'primary' | 'timeline'>
   peers(): readonly PairPeer[]
 }
 
@@ -169,7 +169,7 @@ export class PairWatch {
   }
 
   get #mayBecomeActive(): boolean {
-    return this.#mayTakeOver || this.#context.cluster.lineage === undefined
+    return this.#mayTakeOver || this.#context.cluster.timeline === undefined
   }
 
   /** Behind a balanced address, two answers may come from two servers. */

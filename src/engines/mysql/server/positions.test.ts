@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { lineageIn } from '../../../core/position/executed.js'
+import { timelineIn } from '../../../core/position/executed.js'
 import { Position } from '../../../core/position/position.js'
 import { seesTriggers } from './internal-queries.js'
 import { executedOf, positionInAnswer, refusalOf } from './positions.js'
@@ -117,8 +117,8 @@ describe('MariaDB', () => {
 
 test('only a single header gives the position of a commit', () => {
   const header = (gtids: string[], systemVariables = {}) => ({ stateChanges: { gtids, systemVariables } })
-  expect(positionInAnswer(header([`${A}:22-23`]), 'life')).toEqual(Position.at(lineageIn(A, 'life'), 23n))
-  expect(positionInAnswer(header([], { last_gtid: '0-1-7' }), 'life')).toEqual(Position.at(lineageIn('0-1', 'life'), 7n))
+  expect(positionInAnswer(header([`${A}:22-23`]), 'life')).toEqual(Position.at(timelineIn(A, 'life'), 23n))
+  expect(positionInAnswer(header([], { last_gtid: '0-1-7' }), 'life')).toEqual(Position.at(timelineIn('0-1', 'life'), 7n))
   for (const answer of [undefined, {}, header([]), [{ n: 1 }], [header([`${A}:1`]), [{ n: 1 }]]]) {
     expect(positionInAnswer(answer, 'life')).toBeUndefined()
   }

@@ -1,5 +1,5 @@
 /** Turns a server's answers about its GTIDs into what the core compares. */
-import { type Executed, lineageIn, type Vector } from '../../../core/position/executed.js'
+import { type Executed, timelineIn, type Vector } from '../../../core/position/executed.js'
 import { Position } from '../../../core/position/position.js'
 import { type GtidSet, parseGtids } from './gtid-set.js'
 import { isMariadb, isOn, type Row } from './internal-queries.js'
@@ -74,7 +74,7 @@ export function positionInAnswer(answer: unknown, incarnation: string): Position
   const gtids = changes?.systemVariables.last_gtid ?? changes?.gtids.join() ?? ''
   let position: Position | undefined
   for (const [origin, { highest }] of parseGtids(gtids)) {
-    const entry = Position.at(lineageIn(origin, incarnation), highest)
+    const entry = Position.at(timelineIn(origin, incarnation), highest)
     position = position?.join(entry) ?? entry
   }
   return position

@@ -47,7 +47,7 @@ export class MovableTransaction<T extends SqlTypes> {
     this.#plain = plain
     this.#replica = replica
     this.#cluster = cluster
-    this.#timeline = cluster.lineage ?? replica.transaction.node.position.lineage
+    this.#timeline = cluster.timeline ?? replica.transaction.node.position.timeline
   }
 
   /** Whether the next statement could run on the primary, and the application would notice no difference. */

@@ -84,5 +84,5 @@ function formatFloor({ entries }: Position): string {
 
 function parseFloor(text: string): Position {
   const entries: readonly (readonly [string, string])[] = JSON.parse(text)
-  return Position.of(entries.map(([lineage, offset]) => ({ lineage, offset: BigInt(offset) })))
+  return Position.of(entries.map(([timeline, offset]) => ({ lineage: timeline, offset: BigInt(offset) })))
 }

@@ -27,7 +27,7 @@ export async function onPrimaryForStore<L extends Lease, N extends EngineNode<L>
   if (node === undefined) throw new NoPrimaryError(cluster)
 
   const lease = await acquire(executor.targetOf(node))
-  if (node !== cluster.primary || lease.writes === undefined || lease.writes !== cluster.lineage) {
+  if (node !== cluster.primary || lease.writes === undefined || lease.writes !== cluster.timeline) {
     lease.release()
     throw new NoPrimaryError(cluster)
   }

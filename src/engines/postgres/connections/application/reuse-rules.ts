@@ -53,11 +53,11 @@ export class ReuseRules {
     if (this.needsReset(tag) || this.isExpired(tag) || tag.broken) return false
 
     const { incarnation, role } = this.#node
-    const { lineage } = this.#node.position
+    const { timeline } = this.#node.position
     if (tag.pooler?.isMoved || tag.identity.incarnation !== incarnation || tag.role !== role) return false
 
     // Since the connection was checked, Tidemark may have given this server's timeline a new number (2.001 for 2).
-    return tag.writes === undefined || lineage === undefined || tag.writes === lineage
+    return tag.writes === undefined || timeline === undefined || tag.writes === timeline
   }
 
   /**

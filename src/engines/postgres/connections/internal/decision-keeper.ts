@@ -44,7 +44,7 @@ export class DecisionKeeper {
     if (stored !== undefined) this.#learn(stored)
     if (this.#untidy === undefined || this.#cluster.primary !== this.#node || this.#clock.now() < this.#notBefore) return
 
-    const situation = `${this.#untidy} ${this.#node.position.lineage}`
+    const situation = `${this.#untidy} ${this.#node.position.timeline}`
     if (situation !== this.#tidied) void this.#tidy(situation)
   }
 
