@@ -209,8 +209,10 @@ describe('the session cache', () => {
           })
           await expect(failing, way).rejects.toThrow('no')
           expect(await read(session, aborted, OWN), way).toEqual({ n: 1, node: 'primary', rung: 'primary' })
-          await work(session, committed, () => {})
-          expect(await read(session, committed, OWN), way).toEqual(own(5))
+          // A value is kept only from a session's first commit.
+          const next = db.session()
+          await work(next, committed, () => {})
+          expect(await read(next, committed, OWN), way).toEqual(own(5))
         }
         const author = newAuthor()
         const session = db.session()
