@@ -153,9 +153,15 @@ function testSetUp(servers: Servers, apps: Apps): void {
 
     await job!()
 
-    const found = await Promise.all(Array.from({ length: 10 }, () => app.query(sql.findState)))
+    const found = await Promise.all(Array.from({ length: 10 }, () => app.query(sql.findState).catch(asNoState)))
     expect(found.flat()).toEqual([])
   })
+}
+
+/** On MySQL, a read of a dropped variable is refused once the server has confirmed that the connection lacks it. */
+function asNoState(error: Error): [] {
+  if (!error.message.includes('"@left_behind" needs the session state')) throw error
+  return []
 }
 
 /** The work that a listener starts through the pool is reset like any other, and the listener's own setup must survive that. */
@@ -192,7 +198,7 @@ function testWorkOfListeners(servers: Servers, apps: Apps): void {
   }
 
   const onAllConnections = async (app: Awaited<ReturnType<Apps['attached']>>, text: string) =>
-    (await Promise.all(Array.from({ length: 5 }, () => app.query(text)))).flat()
+    (await Promise.all(Array.from({ length: 5 }, () => app.query(text).catch(asNoState)))).flat()
 
   test('work that a listener starts leaves no state to others, and every connection keeps its setup', async () => {
     const { app } = await runListener(
