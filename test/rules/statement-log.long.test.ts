@@ -1,5 +1,6 @@
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { appliedOn, primary, type Rung } from '../../src/index.js'
+import { defineRung } from '../../src/core/routing/ladder.js'
+import { appliedOn, primary } from '../../src/index.js'
 import { SYNC } from '../../src/proxy/wire/index.js'
 import { extended, RawClient } from '../proxy/raw-client.js'
 import { whilePaused } from '../support/replicas.js'
@@ -9,7 +10,7 @@ import { type Caller, type Cell, describeRule, newId, REPLICA, Table, withoutRep
 import { sendersOf } from './table/senders.js'
 
 /** `wait()` would skip a replica that is paused. */
-const ALWAYS_WAITS: Rung = { name: 'wait', fenced: true, step: () => ({ kind: 'wait', budgetMs: 20 }) }
+const ALWAYS_WAITS = defineRung({ name: 'wait', fenced: true, step: () => ({ kind: 'wait', budgetMs: 20 }) })
 
 /** Values are removed from the log, so a statement is found by an alias. */
 const newAlias = () => `alias_${newId()}`

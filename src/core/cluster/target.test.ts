@@ -2,14 +2,14 @@ import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { answer, clusterAt, newCluster, T1 } from '../../../test/core/fixtures.js'
 import { quorum } from '../routing/quorum.js'
-import { appliedOn } from '../routing/write-policy.js'
+import { appliedOn, termsOf } from '../routing/write-policy.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import type { Cluster } from './cluster.js'
 import { ANY_REPLICA, NEAR_REPLICA, type Target } from './target.js'
 import { WaitingRoom } from './waiting-room.js'
 
-const ALL = appliedOn('all').target
-const MAJORITY = quorum(2).target
+const ALL = termsOf(appliedOn('all')).target
+const MAJORITY = termsOf(quorum(2)).target
 
 function open(cluster: Cluster = clusterAt(1_000, 0, 0)) {
   const clock = new VirtualClock()
@@ -41,9 +41,9 @@ describe('a wait ends when its own target has applied the offset', () => {
     const { enter, apply, woken } = open(clusterAt(1_000, 0, 0, 0))
     enter('any', ANY_REPLICA, 10)
     enter('two', MAJORITY, 10)
-    enter('three', quorum(3).target, 10)
+    enter('three', termsOf(quorum(3)).target, 10)
     enter('all', ALL, 10)
-    enter('r3', appliedOn('r3').target, 10)
+    enter('r3', termsOf(appliedOn('r3')).target, 10)
     apply('r1', 9)
     expect(await woken()).toEqual([])
     apply('r1', 10)
@@ -85,7 +85,7 @@ describe('a wait ends when its own target has applied the offset', () => {
     ])
     cluster.observe(cluster.node('p'), answer('primary', 1_000, 0))
     const { enter, apply, woken } = open(cluster)
-    enter('eu', appliedOn('eu').target, 10)
+    enter('eu', termsOf(appliedOn('eu')).target, 10)
     apply('us-1', 10)
     apply('eu-1', 10)
     expect(await woken()).toEqual([])
@@ -111,7 +111,7 @@ describe('a wait ends when its own target has applied the offset', () => {
   })
 
   test('whatever the order of progress and losses, a wait ends exactly when the target was reached', async () => {
-    const targets: Record<string, Target> = { any: ANY_REPLICA, all: ALL, two: MAJORITY, three: quorum(3).target }
+    const targets: Record<string, Target> = { any: ANY_REPLICA, all: ALL, two: MAJORITY, three: termsOf(quorum(3)).target }
     const nodes = ['r1', 'r2', 'r3']
     const event = fc.record({ node: fc.constantFrom(...nodes), by: fc.nat({ max: 4 }), lost: fc.boolean() })
     const waiter = fc.record({ target: fc.constantFrom(...Object.keys(targets)), offset: fc.integer({ min: 1, max: 12 }) })

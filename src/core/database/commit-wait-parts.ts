@@ -7,6 +7,7 @@ import type { HealthContext } from '../commit-wait/replica-health.js'
 import type { OperatorLog } from '../events/operator-log.js'
 import type { Node } from '../node/node.js'
 import type { Ladder } from '../routing/ladder.js'
+import { usesOnlyPrimary } from '../routing/primary.js'
 import { inBackground } from '../support/in-background.js'
 import { commitWaitMsOf, DATABASE_DEFAULTS, type DatabaseConfig } from './database-config.js'
 
@@ -35,7 +36,7 @@ export function commitWaitParts<N>(
   const inSync = new InSync(commitWaitMs, {
     ...context,
     get readsFromReplicas() {
-      return ladder().some(({ fallback }) => !fallback)
+      return !ladder().every(usesOnlyPrimary)
     },
   })
   inSync.onExchanged = syncLogger(inSync, cluster, clock, log)

@@ -6,7 +6,7 @@ import type { Engine, EngineNode, NodeSpec } from '../execution/engine.js'
 import type { Node } from '../node/node.js'
 import type { Ladder } from '../routing/ladder.js'
 import { checkQuorums } from '../routing/quorum.js'
-import type { WritePolicy } from '../routing/write-policy.js'
+import { type WritePolicy, writeQuorumOf } from '../routing/write-policy.js'
 import { describeValue } from '../support/describe-value.js'
 import { ConfigurationError } from '../support/errors.js'
 import { skippedNodeWarning } from './start-checks.js'
@@ -35,7 +35,7 @@ export class Membership<S extends NodeSpec, N extends EngineNode> {
   /** The minimum number of servers, including the primary, that have applied a write when it is acknowledged. */
   get acknowledgedBy(): number {
     const { cluster, writePolicy } = this.#context
-    return writePolicy?.acknowledgedBy(cluster.nodes.length) ?? 1
+    return writeQuorumOf(writePolicy, cluster.nodes.length)
   }
 
   /** Finds a node by its name. Throws {@link ConfigurationError} when there is none. */

@@ -11,7 +11,7 @@ import type { Ladder } from '../routing/ladder.js'
 import type { SampledLag } from '../routing/replicas-off.js'
 import type { Router } from '../routing/router.js'
 import type { SessionCaches } from '../routing/session-cache.js'
-import { COMMITTED, type WritePolicy } from '../routing/write-policy.js'
+import { COMMITTED, termsOf, type WritePolicy } from '../routing/write-policy.js'
 import type { ReadFacts, ReadNeeds } from '../session/request-needs.js'
 import type { Session } from '../session/session.js'
 import type { Guarantee, TokenlessGuarantee } from '../token/history.js'
@@ -112,7 +112,7 @@ export function policyOf(
   own: WritePolicy | undefined,
   { cluster, writePolicy }: { readonly cluster: Cluster; readonly writePolicy: WritePolicy | undefined },
 ): WritePolicy | undefined {
-  own?.check?.(cluster)
+  if (own !== undefined) termsOf(own).check?.(cluster)
   const policy = own ?? writePolicy
   return policy === COMMITTED ? undefined : policy
 }

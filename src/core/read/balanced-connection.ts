@@ -13,7 +13,7 @@ import type { EngineNode, Lease } from '../execution/engine.js'
 import type { ExecutionContext, NodeLease } from '../execution/execution-context.js'
 import { isUnfit } from '../node/known-servers.js'
 import type { Node } from '../node/node.js'
-import type { Rung } from '../routing/ladder.js'
+import { type Rung, rulesOf } from '../routing/ladder.js'
 import { Reroute } from '../routing/reroute.js'
 import type { Walk } from '../routing/walk.js'
 import { settleWithin } from '../support/settle-within.js'
@@ -57,7 +57,7 @@ export function leaveIfUnfit<L extends Lease>(
   { clock, cluster, router }: Context<L>,
 ): void {
   const { servers } = node
-  const { maxLagMs = cluster.lagLimits.maxLagMs } = rung
+  const { maxLagMs = cluster.lagLimits.maxLagMs } = rulesOf(rung)
   const server = servers.get(connection.incarnation)
 
   const hasBetter = isUnfit(server, maxLagMs) && (server?.role === 'primary' || servers.behindMs <= maxLagMs)

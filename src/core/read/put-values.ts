@@ -5,7 +5,7 @@ import type { Outcome } from '../events/outcome.js'
 import type { EngineNode, Lease } from '../execution/engine.js'
 import type { ExecutionContext } from '../execution/execution-context.js'
 import { fenceOf } from '../routing/fence.js'
-import type { CacheEntry, Ladder, PutValue } from '../routing/ladder.js'
+import { type CacheEntry, type Ladder, type PutValue, rulesOf } from '../routing/ladder.js'
 import { SESSION_CACHE } from '../routing/outcome-of.js'
 import { type KeptValue, sessionCache } from '../routing/session-cache.js'
 import type { ReadFacts } from '../session/request-needs.js'
@@ -121,7 +121,9 @@ function judge(entry: CacheEntry, session: Session, read: CachedRead, context: C
 
   const rung = ladder.find(({ name }) => name === DEFAULT_RUNG.name) ?? DEFAULT_RUNG
   const fence = fenceOf(causal.here, guarantee, cluster, scopes)
-  return rung.step({ ...NO_LOAD, cluster, fence, now: clock.now(), cached: entry })?.kind === 'cached' ? 'hit' : 'bypassed'
+  return rulesOf(rung).step({ ...NO_LOAD, cluster, fence, now: clock.now(), cached: entry })?.kind === 'cached'
+    ? 'hit'
+    : 'bypassed'
 }
 
 function recordHit(entry: CacheEntry, session: Session, { cluster }: Context): void {

@@ -1,4 +1,5 @@
 /** What the rule costs, and when it yields, in virtual time. `test/rules/request-order` has each path on real servers. */
+
 import { describe, expect, test, vi } from 'vitest'
 import { SimulatedCluster } from '../../../proof/simulated/cluster.js'
 import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../../proof/simulated/simulated-database.js'
@@ -6,6 +7,7 @@ import type { ReadOptions, SimulatedSession } from '../../../proof/simulated/sim
 import { simulatedWorld } from '../../../test/engines/simulated-world.js'
 import { notReady } from '../routing/degrade.js'
 import { fastest } from '../routing/fastest.js'
+import { defineRung, rulesOf } from '../routing/ladder.js'
 import { primary } from '../routing/primary.js'
 import { replica } from '../routing/replica.js'
 import { singleReplica } from '../routing/single-replica.js'
@@ -215,7 +217,9 @@ test('between two lagging replicas, a request stays on its own one rather than e
   const page = request()
   expect(await read(page, { ladder: singleReplica('c', 0) })).toMatchObject({ node: 'c' })
 
-  expect(await read(page, { ladder: [{ ...replica({ maxLagMs: 1_000 }), stuckMs: 60_000 }, primary()] })).toMatchObject({
+  expect(
+    await read(page, { ladder: [defineRung({ ...rulesOf(replica({ maxLagMs: 1_000 })), stuckMs: 60_000 }), primary()] }),
+  ).toMatchObject({
     node: 'c',
   })
 })

@@ -32,7 +32,7 @@ import type { Node } from '../node/node.js'
 import { Position } from '../position/position.js'
 import { entriesOf, type Fence, opens, splitPosition } from '../routing/fence.js'
 import { isReadable } from '../routing/pick-replica.js'
-import { fallsBackToPrimary } from '../routing/primary.js'
+import { fallsBackToPrimary, usesOnlyPrimary } from '../routing/primary.js'
 import type { FenceChange, Raise, Walk } from '../routing/walk.js'
 import { Bookmark, type Ceiling, neededOn, type Source } from '../session/bookmark.js'
 import type { Session } from '../session/session.js'
@@ -140,7 +140,7 @@ export function beginRequestRead(read: WantedRead, { context, latest }: Parts): 
   if (bookmark === undefined) return undefined
 
   const ladder = ladderFor(read, context, true)
-  const isPrimaryOnly = ladder.every(({ fallback }) => fallback)
+  const isPrimaryOnly = ladder.every(usesOnlyPrimary)
   if (isPrimaryOnly) return undefined
 
   if (bookmark instanceof LastingBookmark) {

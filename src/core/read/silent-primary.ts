@@ -10,10 +10,12 @@
  *
  * **This fails no read.** A read leaves only if a replica will serve it. An author whose write no replica has keeps waiting.
  */
+
 import type { EngineNode, Lease } from '../execution/engine.js'
 import { isLongSilent } from '../execution/slow-address.js'
 import { opens } from '../routing/fence.js'
 import { isReadable } from '../routing/pick-replica.js'
+import { usesOnlyPrimary } from '../routing/primary.js'
 import type { Walk } from '../routing/walk.js'
 import type { ReadingParts, WantedRead } from './read-request.js'
 
@@ -25,7 +27,7 @@ export function leavesSilentPrimary<L extends Lease, N extends EngineNode<L>>(
 ): boolean {
   const { primary, nodes } = cluster
   if (options.side !== 'replica' || primary === undefined || !failover.isPrimaryDown || !isLongSilent(primary)) return false
-  if (ladder.every(({ fallback }) => fallback)) return false
+  if (ladder.every(usesOnlyPrimary)) return false
 
   // Both start over with a lower fence once the primary has failed them.
   const lowersFence = needs.fallsBack === true || fence.floor === 'blocks'

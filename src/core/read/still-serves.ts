@@ -5,6 +5,7 @@ import type { Lease } from '../execution/engine.js'
 import type { Node } from '../node/node.js'
 import { type Fence, opens } from '../routing/fence.js'
 import type { Rung } from '../routing/ladder.js'
+import { usesOnlyPrimary } from '../routing/primary.js'
 
 /** Whether the node may still serve the read, on this very connection. The node may have changed since the router chose it. */
 export function stillServes(cluster: Cluster, node: Node, lease: Lease, rung: Rung, fence: Fence): boolean {
@@ -16,7 +17,7 @@ export function stillServes(cluster: Cluster, node: Node, lease: Lease, rung: Ru
   if (!node.usable || hasRestarted) return false
   if (node === cluster.primary) return true
 
-  if (rung.fallback) return false
+  if (usesOnlyPrimary(rung)) return false
   if (!rung.fenced || node.balanced || fence.kind === 'none') return node.role === 'replica'
   return opens(fence, node)
 }

@@ -7,7 +7,7 @@ import { isObject } from '../support/describe-value.js'
 import { TidemarkError } from '../support/errors.js'
 import { number } from '../support/kinds.js'
 import { checkOptions } from '../support/options.js'
-import type { Rung } from './ladder.js'
+import { defineRung, type Rung } from './ladder.js'
 import { isReadable } from './pick-replica.js'
 
 const DEFAULT_RETRY_AFTER_MS = 1_000
@@ -26,7 +26,7 @@ export interface StaleOptions {
 export function stale(options: StaleOptions): Rung {
   checkOptions('stale()', options, { maxLagMs: number({ min: 0 }) }, 'maxLagMs')
   const { maxLagMs } = options
-  return {
+  return defineRung({
     name: 'stale',
     fenced: false,
     step({ cluster, excluded, now }) {
@@ -42,7 +42,7 @@ export function stale(options: StaleOptions): Rung {
       }
       return best
     },
-  }
+  })
 }
 
 /** No rung of the ladder can serve the read now, but a retry may succeed once the replicas catch up. */
@@ -90,5 +90,5 @@ export interface NotReadyOptions {
 export function notReady(options: NotReadyOptions = {}): Rung {
   checkOptions('notReady()', options, { retryAfterMs: number({ min: 0 }) })
   const { retryAfterMs = DEFAULT_RETRY_AFTER_MS } = options
-  return { name: 'notReady', fenced: true, step: () => ({ kind: 'refusal', error: new NotReadyError(retryAfterMs) }) }
+  return defineRung({ name: 'notReady', fenced: true, step: () => ({ kind: 'refusal', error: new NotReadyError(retryAfterMs) }) })
 }

@@ -7,7 +7,7 @@ import type { Node } from '../node/node.js'
 import { Position } from '../position/position.js'
 import { readablePosition } from '../position/readable-position.js'
 import { entriesOf, type Fence, opens } from './fence.js'
-import type { Gather, Ladder, Rung, Situation, Step } from './ladder.js'
+import { type Gather, type Ladder, type Rung, rulesOf, type Situation, type Step } from './ladder.js'
 import { usesPrimary } from './primary.js'
 import type { Router } from './router.js'
 import { type ReadRequest, Walk } from './walk.js'
@@ -55,7 +55,7 @@ function tryLadder(router: Router, request: ReadRequest): Tried[] {
     if (tried.at(-1)?.step?.kind === 'wait') {
       situation = { ...situation, hasWaited: true }
       // A rung such as `fastest()` has other destinations.
-      if (rung.isAnyWay === true) tried.push(tryRung(router, request, rung, situation))
+      if (rulesOf(rung).isAnyWay === true) tried.push(tryRung(router, request, rung, situation))
     }
     if (tried.at(-1)?.answer !== undefined) break
   }
@@ -63,13 +63,13 @@ function tryLadder(router: Router, request: ReadRequest): Tried[] {
 }
 
 function tryRung(router: Router, request: ReadRequest, rung: Rung, situation: Situation): Tried {
-  const step = rung.step(situation)
+  const step = rulesOf(rung).step(situation)
   if (step?.kind === 'node' && router.moves.insteadOfStuck(new Walk(request), rung, step) !== undefined) {
     const says = `finds only ${step.id}, which is stuck, and the primary has a free slot`
     return { rung, step, says, answer: `${router.cluster.primary?.id} would serve it.` }
   }
 
-  const isServed = step?.kind === 'node' && !(rung.isAnyWay === true && step.role === 'primary')
+  const isServed = step?.kind === 'node' && !(rulesOf(rung).isAnyWay === true && step.role === 'primary')
   const says = `${describeStep(step)}${isServed ? '' : whyNoReplica(router, request.fence, step)}`
   const mayGoOn = describeAttempt(step, rung, request.fence) !== undefined
   return { rung, step, says, answer: mayGoOn ? undefined : answerOf(step, rung, situation) }
@@ -88,7 +88,7 @@ function answerOf(step: Step, rung: Rung, situation: Situation): string | undefi
 
 /** Reads take turns among servers that are equally good, so any of these can get the next one. */
 function equalChoices(chosen: Node, rung: Rung, situation: Situation): string[] {
-  const steps = situation.cluster.nodes.map((_node, turn) => rung.step({ ...situation, turn }))
+  const steps = situation.cluster.nodes.map((_node, turn) => rulesOf(rung).step({ ...situation, turn }))
   const ids = [chosen, ...steps].flatMap(step => (step?.kind === 'node' ? step.id : []))
   return [...new Set(ids)]
 }
@@ -97,7 +97,7 @@ function equalChoices(chosen: Node, rung: Rung, situation: Situation): string[] 
 function lastResortOf(router: Router, request: ReadRequest): string {
   const situation = { ...router.situation(request), isLastResort: true, hasWaited: true }
   const reachesPrimary = request.ladder.some(
-    rung => usesPrimary(rung) && rung.step({ ...situation, hasTurn: rung.hasDefaultLimits })?.kind === 'node',
+    rung => usesPrimary(rung) && rulesOf(rung).step({ ...situation, hasTurn: rulesOf(rung).hasDefaultLimits })?.kind === 'node',
   )
   return reachesPrimary
     ? 'It would wait for the primary, as a write does.'

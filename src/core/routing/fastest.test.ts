@@ -4,7 +4,7 @@ import type { Cluster } from '../cluster/cluster.js'
 import { NEAR_REPLICA } from '../cluster/target.js'
 import { fastest } from './fastest.js'
 import { type Fence, NO_FENCE } from './fence.js'
-import type { Situation, Step } from './ladder.js'
+import { rulesOf, type Situation, type Step } from './ladder.js'
 
 const at = (offset: number): Fence => ({ kind: 'at', lineage: T1, offset: BigInt(offset) })
 
@@ -43,7 +43,7 @@ function step(cluster: Cluster, fence: Fence, other: Partial<Situation> = {}): S
     cached: undefined,
     turn: 0,
   }
-  return fastest().step({ cluster, fence, now: 0, ...rest, ...other })
+  return rulesOf(fastest()).step({ cluster, fence, now: 0, ...rest, ...other })
 }
 const node = (cluster: Cluster, fence: Fence, other?: Partial<Situation>) => {
   const decided = step(cluster, fence, other)

@@ -17,7 +17,7 @@ import { NEAR_REPLICA } from '../cluster/target.js'
 import { lagLimitsFor } from '../node/lag-limits.js'
 import type { Node } from '../node/node.js'
 import { checkOptions } from '../support/options.js'
-import type { Ladder, Rung, Situation, Step } from './ladder.js'
+import { defineRung, type Ladder, type Rung, type Situation, type Step } from './ladder.js'
 import { isReadable, pickReplica } from './pick-replica.js'
 import {
   hasDefaultLimits,
@@ -45,7 +45,7 @@ export function fastest(options: FastestOptions = {}): Rung {
   const { maxLagMs, stuckMs } = lagLimitsFor(options.maxLagMs)
   const limits = slotLimits(options)
   const choice = { maxLagMs }
-  return {
+  return defineRung({
     name: 'fastest',
     fenced: true,
     isAnyWay: true,
@@ -66,7 +66,7 @@ export function fastest(options: FastestOptions = {}): Rung {
       // If the primary is full, a replica in another region serves at once instead of waiting for a slot.
       return step?.kind === 'node' ? step : (ready ?? step)
     },
-  }
+  })
 }
 
 /** The ladder that is used when none is configured. */

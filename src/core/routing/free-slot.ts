@@ -21,7 +21,7 @@
  */
 import type { Leave } from '../fairness/fair-queue.js'
 import type { Node } from '../node/node.js'
-import type { Rung, Situation } from './ladder.js'
+import { type Rung, rulesOf, type Situation } from './ladder.js'
 import { usesPrimary } from './primary.js'
 import { isForReplicasOnly } from './replicas-only.js'
 import type { ReadRequest } from './walk.js'
@@ -47,7 +47,7 @@ export class MovedSlots {
     if (free < (size === 1 && !isUncounted ? 1 : 2)) return undefined
 
     const forPrimary = { ...situation, needsPrimary: true }
-    return ladder.find(rung => usesPrimary(rung) && rung.step(forPrimary) === primary)
+    return ladder.find(rung => usesPrimary(rung) && rulesOf(rung).step(forPrimary) === primary)
   }
 
   /** Counts a moved read until the result is first called. */

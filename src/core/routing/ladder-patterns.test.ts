@@ -8,7 +8,7 @@ import { Position } from '../position/position.js'
 import { ConfigurationError } from '../support/errors.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { type Fence, NO_FENCE } from './fence.js'
-import type { CacheEntry, Rung, Situation, Step } from './ladder.js'
+import { type CacheEntry, type Rung, rulesOf, type Situation, type Step } from './ladder.js'
 import { primary } from './primary.js'
 import { replica } from './replica.js'
 import { Router } from './router.js'
@@ -29,7 +29,7 @@ function step(rung: Rung, cluster: Cluster, fence: Fence, other: Partial<Situati
     cached: undefined,
     turn: 0,
   }
-  return rung.step({ cluster, fence, now: 10, ...rest, ...other })
+  return rulesOf(rung).step({ cluster, fence, now: 10, ...rest, ...other })
 }
 function take(rung: Rung, cluster: Cluster, fence: Fence, other?: Partial<Situation>): string {
   const taken = step(rung, cluster, fence, other)

@@ -6,7 +6,7 @@ import { Position } from '../position/position.js'
 import { ConfigurationError } from '../support/errors.js'
 import { NotReadyError, notReady, stale } from './degrade.js'
 import { type Fence, NO_FENCE } from './fence.js'
-import type { Rung, Situation, Step } from './ladder.js'
+import { type Rung, rulesOf, type Situation, type Step } from './ladder.js'
 import { primary } from './primary.js'
 import { replica } from './replica.js'
 import { sessionCache } from './session-cache.js'
@@ -35,7 +35,7 @@ function word(step: Step): string {
   return step.kind === 'node' ? step.id : step.kind
 }
 const take = (rung: Rung, cluster: Cluster, fence: Fence, other?: Partial<Situation>) =>
-  word(rung.step(situation(cluster, fence, other)))
+  word(rulesOf(rung).step(situation(cluster, fence, other)))
 
 /** A cluster of replicas that are all at 100, with these settings. */
 function equalReplicas(configs: readonly NodeConfig[], region?: string): Cluster {
@@ -265,8 +265,8 @@ describe('wait', () => {
   })
 
   test('returns its budget', () => {
-    expect(wait({ budgetMs: 7 }).step(situation(clusterAt(100, 50), at(80)))).toEqual({ kind: 'wait', budgetMs: 7 })
-    expect(wait().step(situation(clusterAt(100, 50), at(80)))).toEqual({ kind: 'wait', budgetMs: 50 })
+    expect(rulesOf(wait({ budgetMs: 7 })).step(situation(clusterAt(100, 50), at(80)))).toEqual({ kind: 'wait', budgetMs: 7 })
+    expect(rulesOf(wait()).step(situation(clusterAt(100, 50), at(80)))).toEqual({ kind: 'wait', budgetMs: 50 })
   })
 })
 
@@ -309,7 +309,7 @@ describe('stale', () => {
 
 describe('notReady', () => {
   test('says when to try again', () => {
-    const step = notReady({ retryAfterMs: 70 }).step(situation(clusterAt(1), NO_FENCE))
+    const step = rulesOf(notReady({ retryAfterMs: 70 })).step(situation(clusterAt(1), NO_FENCE))
     expect(step).toMatchObject({ kind: 'refusal', error: { code: 'TIDEMARK_NOT_READY', retryAfterMs: 70 } })
     expect((step as { error: unknown }).error).toBeInstanceOf(NotReadyError)
   })
@@ -361,9 +361,9 @@ describe('arguments', () => {
 test('rungs do not depend on each other: in any order, each takes the same step', () => {
   const rungs = [replica(), wait(), primary(), stale({ maxLagMs: 10 }), notReady()]
   const before = situation(clusters.behind!(), at(80))
-  const single = new Map(rungs.map(rung => [rung.name, word(rung.step(before))]))
+  const single = new Map(rungs.map(rung => [rung.name, word(rulesOf(rung).step(before))]))
   for (const order of permutations(rungs)) {
-    expect(order.map(rung => word(rung.step(before)))).toEqual(order.map(rung => single.get(rung.name)))
+    expect(order.map(rung => word(rulesOf(rung).step(before)))).toEqual(order.map(rung => single.get(rung.name)))
   }
 })
 

@@ -39,7 +39,7 @@ import type { Position } from '../position/position.js'
 import type { TidemarkError } from '../support/errors.js'
 import type { Fence } from './fence.js'
 
-/** @internal A copy of the value of `session.put()`, or the reason why it could not be copied. */
+/** A copy of the value of `session.put()`, or the reason why it could not be copied. */
 export interface PutValue {
   readonly value?: unknown
   readonly problem?: string
@@ -48,7 +48,7 @@ export interface PutValue {
 /** A value that a user has just written. The session cache keeps it in memory for the same user's next reads. */
 export interface CacheEntry {
   readonly rows: readonly Record<string, unknown>[]
-  /** @internal Absent if the rows come from a statement. */
+  /** Absent if the rows come from a statement. */
   readonly put?: PutValue | undefined
   /** The value is correct as of this position. */
   readonly position: Position
@@ -84,11 +84,11 @@ export interface Situation {
   readonly lacksConnection?: boolean | undefined
   /** This read has waited for a slot on the primary, and has got one. */
   readonly hasTurn?: boolean | undefined
-  /** @internal No rung has served the read. So the primary may serve it, even if it has not answered the monitor. */
+  /** No rung has served the read. So the primary may serve it, even if it has not answered the monitor. */
   readonly isLastResort?: boolean | undefined
   /** This read has waited for a replica, but none caught up in time. */
   readonly hasWaited?: boolean | undefined
-  /** @internal With the guarantee `latest`: how long the read may wait for a replica, even if the primary would be quicker. */
+  /** With the guarantee `latest`: how long the read may wait for a replica, even if the primary would be quicker. */
   readonly allowedWaitMs?: number | undefined
   /** A replica refused the statement because it writes. So only the primary can run it. */
   readonly needsPrimary?: boolean | undefined
@@ -156,31 +156,46 @@ export interface Refusal {
 /** A rung's decision. A `Node` serves the read, and `undefined` passes it to the next rung. */
 export type Step = Node | Wait | Turn | Vain | Gather | Cached | Refusal | undefined
 
+declare const IS_RUNG: unique symbol
+
 /** One step of a routing strategy. Only Tidemark's functions make one, such as `replica()`, `wait()` and `primary()`. */
 export interface Rung {
   /** The name in outcomes and metrics. */
   readonly name: string
   /** Whether each server that this rung chooses satisfies the fence. If not, the outcome's guarantee is `eventual`. */
   readonly fenced: boolean
-  /** @internal The rung serves only from the primary. */
+  readonly [IS_RUNG]: true
+}
+
+/** The inside of a {@link Rung}. Both types describe one object, and only `Rung` is published. */
+export interface RungRules extends Pick<Rung, 'name' | 'fenced'> {
+  /** The rung serves only from the primary. */
   readonly fallback?: boolean
-  /** @internal The reads that this rung sends to the primary count towards the limit `maxShare` of `sticky()`. */
+  /** The reads that this rung sends to the primary count towards the limit `maxShare` of `sticky()`. */
   readonly pins?: boolean
   /**
-   * @internal The rung combines several strategies, like `fastest`. Outcomes name the one that served the read: `replica`, `wait` or
+   * The rung combines several strategies, like `fastest`. Outcomes name the one that served the read: `replica`, `wait` or
    * `primary`.
    */
   readonly isAnyWay?: boolean
-  /** @internal A replica that is further behind than this serves only when all other replicas are, too. Milliseconds. */
+  /** A replica that is further behind than this serves only when all other replicas are, too. Milliseconds. */
   readonly maxLagMs?: number
-  /** @internal If the rung chooses a replica that is further behind than this, the primary serves as far as it has room. */
+  /** If the rung chooses a replica that is further behind than this, the primary serves as far as it has room. */
   readonly stuckMs?: number
-  /** @internal The user has not limited the rung's reads on the primary. The default limits fail no read. */
+  /** The user has not limited the rung's reads on the primary. The default limits fail no read. */
   readonly hasDefaultLimits?: boolean
-  /** @internal The user has limited how long a read waits for a slot. */
+  /** The user has limited how long a read waits for a slot. */
   readonly hasOwnTurnMs?: boolean
-  /** @internal Decides how to route one read. It must be fast and have no side effects. */
+  /** Decides how to route one read. It must be fast and have no side effects. */
   step(situation: Situation): Step
+}
+
+export function defineRung(rules: RungRules): Rung {
+  return rules as RungRules & Rung
+}
+
+export function rulesOf(rung: Rung): RungRules {
+  return rung as RungRules & Rung
 }
 
 /** A routing strategy: the rungs that a read tries, in order. */

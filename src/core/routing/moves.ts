@@ -22,10 +22,10 @@ import { LAG_DEFAULTS } from '../node/lag-limits.js'
 import type { Node } from '../node/node.js'
 import type { Clock } from '../support/clock.js'
 import { MovedSlots } from './free-slot.js'
-import type { Rung, Situation } from './ladder.js'
+import { type Rung, rulesOf, type Situation } from './ladder.js'
 import { NotServedError } from './not-served-error.js'
 import { isTooOld } from './pick-replica.js'
-import { usablePrimary, usesPrimary } from './primary.js'
+import { fallsBackToPrimary, usablePrimary } from './primary.js'
 import type { Stop } from './stop.js'
 import type { ReadRequest, Requester, Walk } from './walk.js'
 
@@ -115,7 +115,7 @@ export class Moves {
     const departure = walk.request.requester?.departure
     const hasLeft = departure?.replicas.has(replica) && this.#clock.now() < departure.until
     const hasOutwaited = walk.slotWaitMs > walk.behindMsOn(replica) + RETURN_MARGIN_MS
-    return (hasLeft && !hasOutwaited) || isTooOld(replica, rung.maxLagMs ?? cluster.lagLimits.maxLagMs, cluster)
+    return (hasLeft && !hasOutwaited) || isTooOld(replica, rulesOf(rung).maxLagMs ?? cluster.lagLimits.maxLagMs, cluster)
   }
 
   /** The rung chooses among the remaining replicas, so the fence holds. */
@@ -126,7 +126,7 @@ export class Moves {
       if (node.role === 'replica' && (isOlder || this.#avoids(walk, rung, node) || !hasRoom(node))) excluded.add(node)
     }
 
-    const to = rung.step({ ...this.#router.situation(walk.request, walk, walk.roundRobin), excluded, hasWaited: true })
+    const to = rulesOf(rung).step({ ...this.#router.situation(walk.request, walk, walk.roundRobin), excluded, hasWaited: true })
     return to?.kind === 'node' && to.role === 'replica' && !excluded.has(to) ? this.#router.stopAt(walk, rung, to) : undefined
   }
 
@@ -143,7 +143,7 @@ export class Moves {
 
   /** Sends a later read of a request that has left to the primary. `undefined`: the primary cannot serve it. */
   #follow(walk: Walk, requester: Requester, reason: PrimaryReason, isAvoided: () => boolean): Promise<Stop> | undefined {
-    const rung = walk.request.ladder.find(each => usesPrimary(each) && !each.pins)
+    const rung = walk.request.ladder.find(fallsBackToPrimary)
     const primary = usablePrimary(this.#router.situation(walk.request, walk))
     if (primary === undefined) requester.departure = undefined
     if (primary === undefined || rung === undefined) return undefined
@@ -179,7 +179,8 @@ export class Moves {
 }
 
 /** A replica that satisfies the fence of `latest` lacks nothing that the read could show. */
-function isStuck(walk: Walk, { stuckMs }: Rung, replica: Node): boolean {
+function isStuck(walk: Walk, rung: Rung, replica: Node): boolean {
+  const { stuckMs } = rulesOf(rung)
   return stuckMs !== undefined && walk.behindMsOn(replica) > stuckMs && !walk.request.fence.isLatest
 }
 

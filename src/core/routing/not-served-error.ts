@@ -6,7 +6,7 @@ import { readablePosition } from '../position/readable-position.js'
 import { isLater } from '../position/timeline.js'
 import { TidemarkError } from '../support/errors.js'
 import { entriesOf, type Fence } from './fence.js'
-import { usesPrimary } from './primary.js'
+import { fallsBackToPrimary } from './primary.js'
 import { isQuorum } from './quorum.js'
 import type { Walk } from './walk.js'
 
@@ -50,8 +50,7 @@ function whyNotPrimary({ request, excluded, primaryCause, reroutes, isLastResort
   const { primary, dispute } = cluster
   const { fence, ladder } = request
   if (!isLastResort) return `servers have failed or restarted ${reroutes} times during this read`
-  if (!ladder.some(rung => usesPrimary(rung) && !rung.pins))
-    return 'no replica is ready, and the option "ladder" has no fallback to the primary'
+  if (!ladder.some(fallsBackToPrimary)) return 'no replica is ready, and the option "ladder" has no fallback to the primary'
   if (primary === undefined) return dispute === undefined ? 'no primary is known' : 'it is not clear which server is the primary'
 
   const subject = `the primary (${primary.id})`

@@ -1,12 +1,14 @@
 /** Builds the outcome of a read: what the caller learns about where and how the read was served. */
+
 import type { Cluster } from '../cluster/cluster.js'
 import type { Events } from '../events/events.js'
 import type { FallbackReason, Outcome } from '../events/outcome.js'
 import type { Precaution, PrimaryReason } from '../events/primary-reason.js'
 import type { Node } from '../node/node.js'
 import { isLeftMeanwhile } from './fence.js'
-import type { Rung } from './ladder.js'
+import { type Rung, rulesOf } from './ladder.js'
 import { isTooOld } from './pick-replica.js'
+import { usesOnlyPrimary } from './primary.js'
 import { isQuorum } from './quorum.js'
 import type { Walk } from './walk.js'
 
@@ -22,7 +24,7 @@ export function outcomeOf(walk: Walk, node: Node | undefined, rung: Rung, cluste
   // A failover during the read can also mean a loss, because the fence was computed for the history before it.
   const possiblyLost = fence.kind === 'possibly-lost' || isLeftMeanwhile(fence, cluster, node)
   const fallback = fallbackReason(walk, node, rung, cluster)
-  const { maxLagMs = Number.POSITIVE_INFINITY } = rung
+  const { maxLagMs = Number.POSITIVE_INFINITY } = rulesOf(rung)
   const lacksPrimary = fence.acceptsQuorum && isQuorum(rung)
   const mayLackWrites = possiblyLost || lacksPrimary || fence.lacksAbroad || fence.floor === 'dropped'
 
@@ -74,9 +76,9 @@ function reasonIn({ nodes }: Cluster, fallback: FallbackReason | undefined): Pri
 
 /** The name of the rung that served. For a rung that combines several ways, the name of the way that the read took. */
 function reportedRungName({ servedByWait }: Walk, node: Node | undefined, rung: Rung, cluster: Cluster): string {
-  const name = rung.isAnyWay !== true ? rung.name : node === cluster.primary ? 'primary' : 'replica'
+  const name = rulesOf(rung).isAnyWay !== true ? rung.name : node === cluster.primary ? 'primary' : 'replica'
   if (name !== 'replica' || servedByWait === undefined) return name
-  return servedByWait.isAnyWay === true ? 'wait' : servedByWait.name
+  return rulesOf(servedByWait).isAnyWay === true ? 'wait' : servedByWait.name
 }
 
 /**
@@ -88,11 +90,11 @@ function fallbackReason(walk: Walk, node: Node | undefined, rung: Rung, cluster:
   const { ladder, fence } = walk.request
   if (fence.lacksAbroad) return 'other-region'
 
-  const isAnyWay = rung.isAnyWay === true && node === cluster.primary
-  if (rung.fenced && rung.fallback !== true && !isAnyWay) return undefined
+  const isAnyWay = rulesOf(rung).isAnyWay === true && node === cluster.primary
+  if (rung.fenced && !usesOnlyPrimary(rung) && !isAnyWay) return undefined
 
   let spared = isAnyWay
-  for (let before = 0; before < index; before++) spared ||= ladder[before]!.fallback !== true
+  for (let before = 0; before < index; before++) spared ||= !usesOnlyPrimary(ladder[before]!)
   if (!spared) return undefined
   if (needsPrimary) return 'needs-primary'
   if (fence.kind === 'primary' && fence.because !== 'behind') return fence.because ?? 'uncertain'

@@ -24,10 +24,12 @@
  * - The queue stands still, because transactions that wait for this read may hold all connections. A report must not move to the
  *   primary just because other reports are slow, so it stays as long as any single read is running there.
  */
+
 import type { Node } from '../node/node.js'
 import type { StatementKey } from '../node/read-times.js'
 import type { Clock, Timer } from '../support/clock.js'
 import { inBackground } from '../support/in-background.js'
+import { rulesOf } from './ladder.js'
 import { usesPrimary } from './primary.js'
 import { isForReplicasOnly, type ReadPlacement } from './replicas-only.js'
 
@@ -117,7 +119,8 @@ export class Overload {
   /** Whether a queued read asks `replica` again, which has been busy since `requestedAt`. A quick refusal is final. */
   shouldRetry(replica: Node, requestedAt: number, read: ReadPlacement, connections: Connections): boolean {
     const isForReplicas = isForReplicasOnly(read)
-    const shedsLoad = !isForReplicas && read.ladder.findLast(usesPrimary)?.hasOwnTurnMs === true
+    const primaryRung = isForReplicas ? undefined : read.ladder.findLast(usesPrimary)
+    const shedsLoad = primaryRung !== undefined && rulesOf(primaryRung).hasOwnTurnMs === true
     if (replica.waitLimitMs !== undefined || shedsLoad) return false
 
     const isBehindReads = isForReplicas && connections.readsOn(replica).length > 0

@@ -24,7 +24,7 @@ import type { Node } from '../node/node.js'
 import { isLater } from '../position/timeline.js'
 import { MAX_TIMER_MS, number } from '../support/kinds.js'
 import { checkOptions, type Kinds } from '../support/options.js'
-import type { Rung, Situation, Step } from './ladder.js'
+import { defineRung, type Rung, rulesOf, type Situation, type Step } from './ladder.js'
 
 export interface PrimaryOptions {
   /**
@@ -49,24 +49,28 @@ export const PRIMARY_OPTIONS: Kinds<PrimaryOptions> = { maxInFlight: number({ mi
 export function primary(options: PrimaryOptions = {}): Rung {
   checkOptions('primary()', options, PRIMARY_OPTIONS)
   const limit = slotLimits(options)
-  return {
+  return defineRung({
     name: 'primary',
     fenced: true,
     fallback: true,
     hasDefaultLimits: hasDefaultLimits(options),
     hasOwnTurnMs: options.turnMs !== undefined,
     step: situation => serveOrWaitForSlot(situation, usablePrimary(situation), limit),
-  }
+  })
 }
 
 /** Whether the rung may send a read to the primary. */
-export function usesPrimary({ fallback, isAnyWay }: Rung): boolean {
-  return fallback === true || isAnyWay === true
+export function usesPrimary(rung: Rung): boolean {
+  return usesOnlyPrimary(rung) || rulesOf(rung).isAnyWay === true
+}
+
+export function usesOnlyPrimary(rung: Rung): boolean {
+  return rulesOf(rung).fallback === true
 }
 
 /** Whether the rung sends any read to the primary that no replica can serve. `sticky()` takes only a share. */
 export function fallsBackToPrimary(rung: Rung): boolean {
-  return usesPrimary(rung) && !rung.pins
+  return usesPrimary(rung) && !rulesOf(rung).pins
 }
 
 export function hasDefaultLimits({ maxInFlight, turnMs }: PrimaryOptions): boolean {

@@ -5,16 +5,16 @@ import type { Cluster } from '../cluster/cluster.js'
 import { Position } from '../position/position.js'
 import { ConfigurationError } from '../support/errors.js'
 import { type Fence, NO_FENCE } from './fence.js'
-import type { Situation } from './ladder.js'
+import { rulesOf, type Situation } from './ladder.js'
 import { primary } from './primary.js'
 import { checkQuorums, type Quorum, quorum } from './quorum.js'
-import { appliedOn, COMMITTED } from './write-policy.js'
+import { appliedOn, COMMITTED, termsOf } from './write-policy.js'
 
 const at = (offset: number, timeline = T1): Fence => ({ kind: 'at', lineage: timeline, offset: BigInt(offset) })
 
 function step(rung: Quorum, cluster: Cluster, other: Partial<Situation> = {}) {
   const fixed = { now: 10, excluded: undefined, fallbacksInFlight: 0, ownInFlight: 0, pinShare: 0, cached: undefined, turn: 0 }
-  return rung.step({ cluster, fence: NO_FENCE, writeQuorum: 2, ...fixed, ...other })
+  return rulesOf(rung).step({ cluster, fence: NO_FENCE, writeQuorum: 2, ...fixed, ...other })
 }
 const queried = (rung: Quorum, cluster: Cluster, other?: Partial<Situation>) => {
   const decided = step(rung, cluster, other)
@@ -189,13 +189,13 @@ describe('which nodes are queried', () => {
 })
 
 describe('which nodes have a write', () => {
-  const { target } = quorum()
+  const { target } = termsOf(quorum())
   const has = (cluster: Cluster, offset: number, timeline = T1) => target.reached(cluster, timeline, BigInt(offset))
 
   test('the primary, and each node that is proven to have applied it', () => {
     expect(has(clusterAt(100, 50, 60), 55)).toBe(true)
     expect(has(clusterAt(100, 50, 60), 61)).toBe(false)
-    expect(quorum(3).target.reached(clusterAt(100, 50, 60), T1, 55n)).toBe(false)
+    expect(termsOf(quorum(3)).target.reached(clusterAt(100, 50, 60), T1, 55n)).toBe(false)
   })
 
   test('not a node that is down, nor one of another history', () => {

@@ -32,8 +32,16 @@ import { describeValue } from '../support/describe-value.js'
 import { ConfigurationError } from '../support/errors.js'
 import { FLAG } from '../support/kinds.js'
 import { checkOptions, type Kinds, withDefaults } from '../support/options.js'
-import type { Ladder, Rung, Step } from './ladder.js'
-import { ACKNOWLEDGE_DEFAULTS, ACKNOWLEDGE_OPTIONS, type AcknowledgeOptions, type WritePolicy } from './write-policy.js'
+import type { Ladder, Rung, RungRules, Step } from './ladder.js'
+import {
+  ACKNOWLEDGE_DEFAULTS,
+  ACKNOWLEDGE_OPTIONS,
+  type AcknowledgeOptions,
+  type PolicyTerms,
+  termsOf,
+  type WritePolicy,
+  writeQuorumOf,
+} from './write-policy.js'
 
 export interface QuorumOptions extends AcknowledgeOptions {
   /**
@@ -78,7 +86,7 @@ export function quorum(size: number | 'majority' = 'majority', options: QuorumOp
   const { timeoutMs, onTimeout, allowPartial, remoteApply } = withDefaults(DEFAULTS, options)
   const sizeOf = (nodeCount: number) => (size === 'majority' ? Math.floor(nodeCount / 2) + 1 : size)
   const name = `quorum(${size})`
-  return {
+  const rules: RungRules & PolicyTerms & Pick<Quorum, 'allowPartial' | 'sizeOf'> = {
     name,
     fenced: !allowPartial,
     allowPartial,
@@ -110,6 +118,7 @@ export function quorum(size: number | 'majority' = 'majority', options: QuorumOp
       return { kind: 'gather', candidates, size: readSize, timeoutMs }
     },
   }
+  return rules as typeof rules & Quorum
 }
 
 /**
@@ -126,8 +135,8 @@ export function checkQuorums(
   acknowledged?: number,
 ): void {
   const nodeCount = cluster.nodes.length
-  policy?.check?.(cluster)
-  const writeQuorum = Math.min(policy?.acknowledgedBy(nodeCount) ?? 1, acknowledged ?? Number.POSITIVE_INFINITY)
+  if (policy !== undefined) termsOf(policy).check?.(cluster)
+  const writeQuorum = Math.min(writeQuorumOf(policy, nodeCount), acknowledged ?? Number.POSITIVE_INFINITY)
   for (const rung of ladder) {
     if (!isQuorum(rung)) continue
     const readSize = rung.sizeOf(nodeCount)

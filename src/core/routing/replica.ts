@@ -3,7 +3,7 @@
 import { lagLimitsFor } from '../node/lag-limits.js'
 import { number } from '../support/kinds.js'
 import { checkOptions, type Kinds } from '../support/options.js'
-import type { Rung } from './ladder.js'
+import { defineRung, type Rung } from './ladder.js'
 import { pickReplica } from './pick-replica.js'
 
 export interface ReplicaOptions {
@@ -30,11 +30,11 @@ export const REPLICA_OPTIONS: Kinds<ReplicaOptions> = { maxLagMs: number({ min: 
 export function replica(options: ReplicaOptions = {}): Rung {
   checkOptions('replica()', options, REPLICA_OPTIONS)
   const { maxLagMs, stuckMs } = lagLimitsFor(options.maxLagMs)
-  return {
+  return defineRung({
     name: 'replica',
     fenced: true,
     maxLagMs,
     stuckMs,
     step: situation => pickReplica(situation, situation.fence, { maxLagMs }),
-  }
+  })
 }

@@ -1,9 +1,9 @@
 /** The option `useReplicas: false`: the primary serves every read, and the outcome says whether a replica could have. */
 import type { PrimaryReason } from '../events/primary-reason.js'
 import { opens } from './fence.js'
-import type { Ladder } from './ladder.js'
+import { type Ladder, rulesOf } from './ladder.js'
 import { isReadable, isTooOld } from './pick-replica.js'
-import { primary } from './primary.js'
+import { fallsBackToPrimary, primary, usesOnlyPrimary } from './primary.js'
 import type { Router } from './router.js'
 import { LATEST_WAIT_MS } from './wait-allowance.js'
 import type { ReadRequest } from './walk.js'
@@ -18,7 +18,7 @@ const NO_LAG: SampledLag = Object.freeze({ lagMs: 0, drawLatestWaitMs: () => 0 }
 
 /** The ladder that replaces all others. It keeps the limits of the configured rung `primary()`. */
 export function withoutReplicas(configured: Ladder): Ladder {
-  return [configured.find(({ fallback, pins }) => fallback && !pins) ?? primary()]
+  return [configured.find(rung => usesOnlyPrimary(rung) && fallsBackToPrimary(rung)) ?? primary()]
 }
 
 /**
@@ -30,7 +30,7 @@ export function reasonWithoutReplicas(request: ReadRequest, router: Router, comm
   const { fence, guarantee, ladder } = request
   const replicas = cluster.nodes.filter(node => isReadable(node, undefined))
   if (replicas.length === 0) return 'no-replica'
-  if (ladder.every(({ fallback }) => fallback)) return 'requested'
+  if (ladder.every(usesOnlyPrimary)) return 'requested'
 
   if (fence.isLatest) {
     const maxLagMs = guarantee === 'commit-wait' ? commitWaitMs : LATEST_WAIT_MS
@@ -44,7 +44,7 @@ export function reasonWithoutReplicas(request: ReadRequest, router: Router, comm
   // As for a real read. Otherwise a replica would seem to lack each write until its next regular poll.
   if (fence.kind === 'at' && !replicas.some(node => opens(fence, node))) waitingRoom.passedBy(fence)
   const situation = { ...router.situation(request), fallbacksInFlight: 0 }
-  const step = ladder.map(rung => rung.step(situation)).find(each => each !== undefined && each.kind !== 'vain')
+  const step = ladder.map(rung => rulesOf(rung).step(situation)).find(each => each !== undefined && each.kind !== 'vain')
   if (step?.kind === 'node') return step !== cluster.primary && (!step.balanced || opens(fence, step)) ? 'replicas-off' : 'behind'
   return step?.kind === 'wait' || step?.kind === 'gather' ? 'replicas-off' : 'behind'
 }

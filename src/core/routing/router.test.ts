@@ -11,7 +11,7 @@ import { VirtualClock } from '../support/virtual-clock.js'
 import { NotReadyError, notReady, stale } from './degrade.js'
 import { DEFAULT_LADDER } from './fastest.js'
 import { type Fence, NO_FENCE } from './fence.js'
-import type { Ladder, Rung } from './ladder.js'
+import { defineRung, type Ladder } from './ladder.js'
 import { NotServedError } from './not-served-error.js'
 import { PRESET_NAMES, PRESETS } from './presets.js'
 import { primary } from './primary.js'
@@ -61,14 +61,14 @@ class Bench {
     expect(this.room.size).toBe(0)
     expect(this.clock.pendingTimers).toBe(0)
     const fallbacks: number[] = []
-    const probe: Rung = {
+    const probe = defineRung({
       name: 'probe',
       fenced: true,
       step: ({ fallbacksInFlight }) => {
         fallbacks.push(fallbacksInFlight)
         return undefined
       },
-    }
+    })
     await this.read({ ladder: [probe] }).catch(() => {})
     expect(fallbacks).toEqual([0])
   }

@@ -1,6 +1,6 @@
 /** A ladder that reads from one given replica only. */
 import { hasPosition, type Target } from '../cluster/target.js'
-import type { Ladder, Rung, Step } from './ladder.js'
+import { defineRung, type Ladder, type Rung, rulesOf, type Step } from './ladder.js'
 import { replica } from './replica.js'
 import { wait } from './wait.js'
 
@@ -14,14 +14,14 @@ export function singleReplica(node: string, budgetMs: number): Ladder {
 
 /** A copy of `rung` that uses only the node `id`. Every other node counts as failed. */
 function restrictTo(id: string, rung: Rung): Rung {
-  return {
-    ...rung,
+  return defineRung({
+    ...rulesOf(rung),
     step(situation): Step {
       const others = situation.cluster.nodes.filter(node => node.id !== id)
-      const step = rung.step({ ...situation, excluded: new Set([...(situation.excluded ?? []), ...others]) })
+      const step = rulesOf(rung).step({ ...situation, excluded: new Set([...(situation.excluded ?? []), ...others]) })
       return step?.kind === 'wait' ? { ...step, target: replicaTarget(id) } : step
     },
-  }
+  })
 }
 
 /** Ends a wait when the replica `id` has applied the position. */

@@ -2,7 +2,7 @@
 import { number, oneOf } from '../support/kinds.js'
 import { checkOptions, type Kinds } from '../support/options.js'
 import { type Fence, opens } from './fence.js'
-import type { Rung, Situation } from './ladder.js'
+import { defineRung, type Rung, type Situation } from './ladder.js'
 import { isReadable, pickReplica } from './pick-replica.js'
 import { hasRoomOnPrimary, usablePrimary } from './primary.js'
 
@@ -40,7 +40,7 @@ const STICKY_OPTIONS: Kinds<StickyOptions> = {
 export function sticky(options: StickyOptions = {}): Rung {
   checkOptions('sticky()', options, STICKY_OPTIONS)
   const { to = 'node', maxShare = 0.5, maxInFlight = 64 } = options
-  return {
+  return defineRung({
     name: 'sticky',
     fenced: true,
     pins: true,
@@ -54,7 +54,7 @@ export function sticky(options: StickyOptions = {}): Rung {
       if (situation.pinShare >= maxShare || !hasRoomOnPrimary(situation, maxInFlight)) return undefined
       return usablePrimary(situation)
     },
-  }
+  })
 }
 
 /**

@@ -1,7 +1,7 @@
 /** The rung `wait()`: waits for a replica to apply the session's writes. */
 import { MAX_TIMER_MS, number } from '../support/kinds.js'
 import { checkOptions } from '../support/options.js'
-import type { Rung, Vain } from './ladder.js'
+import { defineRung, type Rung, type Vain } from './ladder.js'
 import { isReadable } from './pick-replica.js'
 
 /** No replica is expected to catch up in time. */
@@ -20,7 +20,7 @@ export function wait(options: WaitOptions = {}): Rung {
   checkOptions('wait()', options, { budgetMs: number({ min: 0 }) })
   const budgetMs = Math.min(MAX_TIMER_MS, options.budgetMs ?? 50)
 
-  return {
+  return defineRung({
     name: 'wait',
     fenced: true,
     step({ cluster, fence, excluded, now }) {
@@ -32,5 +32,5 @@ export function wait(options: WaitOptions = {}): Rung {
       )
       return isInTime ? { kind: 'wait', budgetMs } : VAIN
     },
-  }
+  })
 }

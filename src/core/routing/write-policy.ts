@@ -13,22 +13,47 @@ import { ConfigurationError, TidemarkError } from '../support/errors.js'
 import { MAX_TIMER_MS, number, oneOf } from '../support/kinds.js'
 import { checkOptions, type Kinds, withDefaults } from '../support/options.js'
 
+declare const IS_WRITE_POLICY: unique symbol
+
 /** When to acknowledge a write: `COMMITTED`, or the result of `appliedOn()` or `quorum()`. */
 export interface WritePolicy {
   /** The name in events and errors. */
   readonly name: string
-  /** @internal Which servers must have applied the write. */
-  readonly target: Target
   /** The longest that the acknowledgement is delayed, in milliseconds. */
   readonly timeoutMs: number
   /** What happens on timeout: see {@link AcknowledgeOptions}. */
   readonly onTimeout: 'error' | 'return'
-  /** @internal The minimum number of servers, including the primary, that have applied a write when this policy acknowledges it. */
+  readonly [IS_WRITE_POLICY]: true
+}
+
+/** The inside of a {@link WritePolicy}. Both types describe one object, and only `WritePolicy` is published. */
+export interface PolicyTerms extends Pick<WritePolicy, 'name' | 'timeoutMs' | 'onTimeout'> {
+  /** Which servers must have applied the write. */
+  readonly target: Target
+  /** The minimum number of servers, including the primary, that have applied a write when this policy acknowledges it. */
   acknowledgedBy(nodeCount: number): number
-  /** @internal Whether the server itself responds to COMMIT only when standbys have applied it (`synchronous_commit = remote_apply`). */
+  /** Whether the server itself responds to COMMIT only when standbys have applied it (`synchronous_commit = remote_apply`). */
   readonly remoteApply?: boolean
-  /** @internal Throws {@link ConfigurationError} when the policy cannot work on this cluster. */
+  /** Throws {@link ConfigurationError} when the policy cannot work on this cluster. */
   check?(cluster: Pick<Cluster, 'nodes'>): void
+}
+
+export function definePolicy(terms: PolicyTerms): WritePolicy {
+  return terms as PolicyTerms & WritePolicy
+}
+
+export function termsOf(policy: WritePolicy): PolicyTerms {
+  return policy as PolicyTerms & WritePolicy
+}
+
+/** See `PolicyTerms.acknowledgedBy`. Without a policy, only the primary has the write. */
+export function writeQuorumOf(policy: WritePolicy | undefined, nodeCount: number): number {
+  return policy === undefined ? 1 : termsOf(policy).acknowledgedBy(nodeCount)
+}
+
+/** Whether `policy` lets the server itself wait for its standbys. */
+export function usesRemoteApply(policy: WritePolicy | undefined): boolean {
+  return policy !== undefined && termsOf(policy).remoteApply === true
 }
 
 export interface AcknowledgeOptions {
@@ -64,7 +89,6 @@ export class NotAppliedError extends TidemarkError {
 
 export const ACKNOWLEDGE_DEFAULTS: Required<AcknowledgeOptions> = Object.freeze({ timeoutMs: 1_000, onTimeout: 'error' })
 
-/** @internal */
 export const ACKNOWLEDGE_OPTIONS: Kinds<AcknowledgeOptions> = {
   timeoutMs: number({ above: 0, max: MAX_TIMER_MS }),
   onTimeout: oneOf('error', 'return'),
@@ -109,17 +133,16 @@ export function appliedOn(where: string, options: AcknowledgeOptions = {}): Writ
     return where === 'any' ? Math.min(2, nodeCount) : 1
   }
 
-  return {
+  return definePolicy({
     name,
     target: targetOf(where),
     timeoutMs,
     onTimeout,
     acknowledgedBy,
     check: cluster => checkNodesNamed(where, cluster),
-  }
+  })
 }
 
-/** @internal */
 export function isAppliedOnAll({ name }: WritePolicy): boolean {
   return name === 'appliedOn(all)'
 }
@@ -165,9 +188,11 @@ function checkNodesNamed(where: string, cluster: Pick<Cluster, 'nodes'>): void {
  * Acknowledges a write when the primary has committed it, as without a policy. Use it for single writes when
  * the database has a policy.
  */
-export const COMMITTED: WritePolicy = Object.freeze({
-  name: 'committed',
-  target: { key: 'committed', reached: () => true },
-  ...ACKNOWLEDGE_DEFAULTS,
-  acknowledgedBy: () => 1,
-})
+export const COMMITTED: WritePolicy = Object.freeze(
+  definePolicy({
+    name: 'committed',
+    target: { key: 'committed', reached: () => true },
+    ...ACKNOWLEDGE_DEFAULTS,
+    acknowledgedBy: () => 1,
+  }),
+)

@@ -9,7 +9,7 @@ import type { Monitor } from '../cluster/monitor.js'
 import { publish } from '../events/events.js'
 import type { Position } from '../position/position.js'
 import type { Router } from '../routing/router.js'
-import { NotAppliedError, type WritePolicy } from '../routing/write-policy.js'
+import { NotAppliedError, termsOf, type WritePolicy } from '../routing/write-policy.js'
 import type { LastWrite } from '../session/last-write.js'
 import type { Clock } from '../support/clock.js'
 
@@ -36,10 +36,10 @@ export async function acknowledge(
   if (entries.length === 0) return { ...write, acknowledged: false, waitedMs: 0 }
 
   const startedAt = clock.now()
-  let reached = entries.every(({ lineage, offset }) => policy.target.reached(cluster, lineage, offset))
+  let reached = entries.every(({ lineage, offset }) => termsOf(policy).target.reached(cluster, lineage, offset))
   if (!reached) {
     monitor.nudge()
-    const waited = router.waitingRoom.waitForAll(entries, policy.timeoutMs, signal, policy.target)
+    const waited = router.waitingRoom.waitForAll(entries, policy.timeoutMs, signal, termsOf(policy).target)
     reached = (await waited.catch(() => 'timed-out')) === 'caught-up'
   }
 

@@ -1,8 +1,10 @@
 /** The canary on a real cluster: it sees what a broken fence does, and does no harm when its database cannot answer. */
+
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test, vi } from 'vitest'
 import { NodePosition } from '../../../src/core/node/node-position.js'
+import { defineRung } from '../../../src/core/routing/ladder.js'
 import type { CanaryOptions, Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.js'
-import type { CanaryResult, Rung } from '../../../src/index.js'
+import type { CanaryResult } from '../../../src/index.js'
 import { Position, replica, stale } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { openWaiting, until } from '../../support/database.js'
@@ -92,11 +94,11 @@ test('its reads are none of the application’s: neither their waits nor their r
 })
 
 /** A broken rung: serves stale rows, and claims that they include all writes. */
-const liar: Rung = {
+const liar = defineRung({
   name: 'liar',
   fenced: true,
   step: () => ({ kind: 'cached', entry: { rows: [{ n: '0' }], position: Position.zero, storedAt: 0 } }),
-}
+})
 
 test('a ladder that serves stale reads as fenced is a violation, on that path alone', async () => {
   const logged: string[] = []

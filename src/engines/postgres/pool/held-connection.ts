@@ -1,6 +1,7 @@
 /** Sends the statements of a checked-out client on the connection that it keeps. */
 
 import type pg from 'pg'
+import { usesRemoteApply } from '../../../core/routing/write-policy.js'
 import { copyWith } from '../../../core/support/copy-with.js'
 import type { Transaction } from '../../../core/transaction/transaction.js'
 import type { StepAnswer, StepOutcome, StepPlan, TransactionLink } from '../../../core/transaction/transaction-steps.js'
@@ -200,7 +201,7 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
 
   protected send(statement: ClientStatement<PostgresTypes>, plan: StepPlan): Promise<StepAnswer<pg.QueryResult>> {
     if (!this.inTransaction) this.#hasReturnedError = false
-    const before = plan.policy?.remoteApply ? this.#sendOwn(REMOTE_APPLY_LOCAL) : this.queryIsolation(statement.classified)
+    const before = usesRemoteApply(plan.policy) ? this.#sendOwn(REMOTE_APPLY_LOCAL) : this.queryIsolation(statement.classified)
     const waits = before !== undefined && !isPipelined(this.lease.connection)
     return waits ? before.then(() => this.#send(statement, plan)) : this.#send(statement, plan)
   }
@@ -258,9 +259,10 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
     const { target } = this
     const { kept: lease } = this.transaction
     this.#note(sent)
-    const stopWatching = policy?.remoteApply
-      ? endLongCommit(this.lease, target, policy.timeoutMs, this.#statements.executor.clock)
-      : undefined
+    const stopWatching =
+      policy && usesRemoteApply(policy)
+        ? endLongCommit(this.lease, target, policy.timeoutMs, this.#statements.executor.clock)
+        : undefined
     const sending: Sending = { lease, target, interrupt: Interrupt.of(options.signal, lease, target) }
     const timer = startTimer(lease.connection, input, timeout => {
       sending.interrupt ??= new Interrupt<Lease>(undefined, lease, target)

@@ -1,6 +1,6 @@
 /** The options of `db.withOptions()`, and which of them are safe for work that outlives its function. */
 import type { Ladder } from '../../../core/routing/ladder.js'
-import { COMMITTED, type WritePolicy } from '../../../core/routing/write-policy.js'
+import { COMMITTED, type WritePolicy, writeQuorumOf } from '../../../core/routing/write-policy.js'
 import { LADDER, oneOf, SCOPE, WRITE_POLICY } from '../../../core/support/kinds.js'
 import type { Kinds } from '../../../core/support/options.js'
 import type { QueryOptions } from './query-options.js'
@@ -57,5 +57,5 @@ function isStricterLadder(ladder: Ladder, defaults: Defaults): boolean {
 /** Two policies may wait for different servers, so only one that waits for all of them is certain to include the other. */
 function isStricterPolicy(policy: WritePolicy, { writePolicy: usual, nodeCount }: Defaults): boolean {
   if (policy === COMMITTED) return false
-  return usual === COMMITTED || (policy.acknowledgedBy(nodeCount) === nodeCount && policy.onTimeout === 'error')
+  return usual === COMMITTED || (writeQuorumOf(policy, nodeCount) === nodeCount && policy.onTimeout === 'error')
 }
