@@ -24,14 +24,12 @@ export const PAGES = {
   engine: { title: 'Writing an engine', subpaths: ['engine'] },
 }
 
-/** The interfaces of the objects that applications call. They are described like classes, before the other types. */
-export const MAIN_OBJECTS = ['Tidemark', 'Session', 'PostgresSession', 'MysqlSession']
+/** The interfaces of the objects that applications and engines call. They are described like classes, before the other types. */
+export const MAIN_OBJECTS = ['Tidemark', 'Session', 'PostgresSession', 'MysqlSession', 'Database', 'Executor']
 
 /** The core's classes that `tidemark/engine` exports, with the members that are meant for engines. The others are not shown. */
 export const ENGINE_MEMBERS = {
   Cluster: ['node', 'observe'],
-  Database: ['constructor', 'executor', 'sessions', 'start', 'close', 'status', 'stats'],
-  Executor: ['context', 'read', 'write', 'begin'],
   Session: ['constructor', 'lastOutcome', 'token'],
   Node: ['id', 'role', 'incarnation', 'connectionsFor'],
 }

@@ -9,7 +9,6 @@ import {
   constantMembers,
   declarationOf,
   inheritedMembers,
-  isClass,
   isClassOrInterface,
   isInternal,
   isMethod,
@@ -45,7 +44,7 @@ export function classSection({ name, symbol }, exported) {
 
 function shownMembers(symbol, members) {
   const isCore = symbol.declarations[0].getSourceFile().fileName.startsWith(`${ROOT}src/core/`)
-  const names = isCore && isClass({ symbol }) ? ENGINE_MEMBERS[symbol.name] : undefined
+  const names = isCore && symbol.valueDeclaration !== undefined ? ENGINE_MEMBERS[symbol.name] : undefined
   if (names === undefined) return members
 
   const nameOf = member => member.name?.getText() ?? 'constructor'
@@ -62,7 +61,7 @@ export function typeSection({ name, symbol }, exported) {
   const properties = checker
     .getDeclaredTypeOfSymbol(symbol)
     .getProperties()
-    .filter(each => isOurs(each) && !isInternal(each) && !each.name.startsWith('#'))
+    .filter(each => isOurs(each) && !isInternal(each) && !each.name.startsWith('#') && !isBrand(each))
   if (isNamedAsOptions(name)) return [...heading, ...optionTables(symbol, properties, exported)]
 
   const fields = properties.filter(property => !property.declarations.some(isMethod))
@@ -118,11 +117,11 @@ function methodSections(ownerName, declarations, ownerClass) {
 }
 
 function memberLine(member, ownerClass) {
-  const className = member.parent.name.text
-  if (ts.isConstructorDeclaration(member)) return `- ${codeOf(`new ${className}${parametersOf(member)}`, member, ownerClass)}`
+  const isConstructor = ts.isConstructorDeclaration(member) || ts.isConstructSignatureDeclaration(member)
+  if (isConstructor) return `- ${codeOf(`new ${ownerClass.name}${parametersOf(member)}`, member, ownerClass)}`
 
   const symbol = checker.getSymbolAtLocation(member.name)
-  const name = `${isStatic(member) ? `${className}.` : ''}${member.name.getText()}`
+  const name = `${isStatic(member) ? `${ownerClass.name}.` : ''}${member.name.getText()}`
   return listItem(codeOf(`${name}: ${typeTextOf(symbol)}`, member, ownerClass), symbol)
 }
 
@@ -148,4 +147,9 @@ function listItem(code, symbol) {
 function isStatic(member) {
   const isOfConstant = ts.isVariableDeclaration(member.parent.parent)
   return isOfConstant || (ts.getCombinedModifierFlags(member) & ts.ModifierFlags.Static) !== 0
+}
+
+/** The member that keeps users from writing an opaque type by hand, such as `[IS_RUNG]`. */
+function isBrand({ name }) {
+  return name.startsWith('__@IS_')
 }

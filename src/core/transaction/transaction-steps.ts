@@ -1,9 +1,11 @@
 /** What an engine and a `Transaction` tell each other about a kept connection and its statements. */
+
 import type { Outcome } from '../events/outcome.js'
 import type { PrimaryReason } from '../events/primary-reason.js'
 import type { Lease } from '../execution/engine.js'
 import type { Position } from '../position/position.js'
 import type { WritePolicy } from '../routing/write-policy.js'
+import type { Session as PublicSession } from '../session/public-session.js'
 import type { Session } from '../session/session.js'
 import type { TokenlessGuarantee } from '../token/history.js'
 import type { ScopeId } from '../token/scope.js'
@@ -49,23 +51,19 @@ export function takesSnapshot({ kind, takesSnapshot }: StatementFacts): boolean 
   return takesSnapshot ?? (kind === 'read' || kind === 'unknown')
 }
 
-/** One statement on a kept connection, before it is sent. (The `Step` of a ladder is another type.) */
-export interface Step {
-  /** @internal Rows reach the caller before the answer is whole. */
-  readonly isStream?: boolean | undefined
+/** One statement on a kept connection, before it is sent. */
+export interface EngineStep {
   readonly statement: StatementFacts
   /** Whether a replica could run it, because it writes nothing. */
   readonly standby: boolean
   /** Its author. The statements of one transaction may have different ones. */
-  readonly session: Session | undefined
+  readonly session: PublicSession | undefined
   /** The only scopes that it writes. Default: it may write everything. */
   readonly scopes?: readonly ScopeId[] | undefined
   /** Overrides the session's and the database's write policy. `COMMITTED` also skips commit wait. */
   readonly writePolicy?: WritePolicy | undefined
   /** Whether it only changes a setting or a savepoint, and so gives commit wait nothing to wait for. Default false. */
   readonly onlySets?: boolean | undefined
-  /** @internal Default: by `statement`, `standby` and `onlySets`. */
-  readonly consequences?: Consequences
   /** Whether the text may commit, even if a transaction is open afterwards. Default: by {@link StatementFacts}. */
   readonly mayCommit?: boolean | undefined
   /** The key under which the session cache keeps the rows of a write, if the transaction commits. Default: none. */
@@ -74,14 +72,22 @@ export interface Step {
   readonly reason?: PrimaryReason | undefined
   /** The guarantee that a read has asked for. Default: the session's. */
   readonly guarantee?: TokenlessGuarantee | 'read-your-writes' | 'eventual' | undefined
-  /** @internal With the next field, see `OrderFacts`. */
-  readonly side?: 'primary' | 'replica' | undefined
-  /** @internal */
-  readonly showsReplicatedRows?: boolean | undefined
   /** Whether Tidemark has added the statement. It then counts as no read. Default false. */
   readonly isOwn?: boolean | undefined
   /** Whether another server could run it. Its connection is then cut if its replica falls silent. Default false. */
   readonly canMove?: boolean | undefined
+}
+
+/** With the facts that only the SQL engines supply. (The `Step` of a ladder is another type.) */
+export interface Step extends EngineStep {
+  readonly session: Session | undefined
+  /** Rows reach the caller before the answer is whole. */
+  readonly isStream?: boolean | undefined
+  /** Default: by `statement`, `standby` and `onlySets`. */
+  readonly consequences?: Consequences
+  /** With the next field, see `OrderFacts`. */
+  readonly side?: 'primary' | 'replica' | undefined
+  readonly showsReplicatedRows?: boolean | undefined
 }
 
 /** Tells the engine how to send a statement. It follows from the text: the server's answer may decide otherwise. */
@@ -115,7 +121,7 @@ export interface StepAnswer<R> {
 }
 
 /** A statement that has ended. Its sessions know what it did. */
-export interface StepOutcome<R> {
+export interface EngineStepOutcome<R> {
   readonly result: R | undefined
   /** The error for the caller. `undefined`: the statement has succeeded. */
   readonly error: unknown
@@ -123,11 +129,14 @@ export interface StepOutcome<R> {
   readonly isOpen: boolean
   /** How a read was served. `undefined` for other statements, and after an error. */
   readonly served?: Outcome | undefined
-  /** The sessions that took part in a transaction that has ended well with this statement. */
-  readonly authors: readonly Session[] | undefined
   /**
    * Call it, and wait for it, before the caller gets the result: it waits for commit wait and for the write policy, and
    * may reject with `NotAppliedError`. It needs no connection. `undefined`: there is nothing to wait for.
    */
   readonly acknowledge: ((signal?: AbortSignal) => Promise<void> | undefined) | undefined
+}
+
+export interface StepOutcome<R> extends EngineStepOutcome<R> {
+  /** The sessions that took part in a transaction that has ended well with this statement. */
+  readonly authors: readonly Session[] | undefined
 }

@@ -48,6 +48,7 @@ import type { LastWrite } from '../session/last-write.js'
 import type { Session } from '../session/session.js'
 import { isTokenless } from '../token/history.js'
 import type { Commits } from '../write/commits.js'
+import type { Transaction as PublicTransaction } from './public-transaction.js'
 import { TransactionReads } from './transaction-reads.js'
 import { TransactionRecord } from './transaction-record.js'
 import type { KeptLease, TransactionRoute } from './transaction-start.js'
@@ -102,11 +103,9 @@ interface StepEffect {
 /** How long a `latest` read waits for the replica when the transaction cannot move. Milliseconds. */
 const PINNED_WAIT_MS = 10_000
 
-/** A kept connection and its transactions. `Executor.begin` makes one. Send one statement at a time, and call `release`. */
-export class Transaction<L extends Lease, K extends L = L> {
+export class Transaction<L extends Lease, K extends L = L> implements PublicTransaction<L, K> {
   readonly node: Node
   readonly lease: L
-  /** What `TransactionLink.keep` has made of the lease. */
   readonly kept: K
   /** @internal Whether each read must see every commit that was acknowledged before it, and runs on a replica. */
   readonly needsLatest: boolean
@@ -114,10 +113,6 @@ export class Transaction<L extends Lease, K extends L = L> {
   readonly route: TransactionRoute | undefined
   /** @internal The bookmark of the caller that has begun a read-only transaction. */
   bookmark: Bookmark | undefined
-  /**
-   * Resolves when commit wait lets the last statement be acknowledged. The answer to a later statement would tell of that
-   * commit, too, so send none before. `undefined`: nothing is held. Never rejects.
-   */
   held: Promise<unknown> | undefined
   /** @internal Whether all reads of the open transaction use its first snapshot. `undefined`: not known. */
   keepsSnapshot: boolean | undefined
@@ -217,10 +212,6 @@ export class Transaction<L extends Lease, K extends L = L> {
     return bookmark !== undefined && !new RequestRead(context, callers, bookmark, true).allows(this.#source)
   }
 
-  /**
-   * Runs one statement, once. `send` must not reject: an error is a part of the answer. Rejects with
-   * `ConfigurationError`, before anything is sent, if the statement's write policy cannot work.
-   */
   run<R>(step: Step, send: (plan: StepPlan) => Promise<StepAnswer<R>>): Promise<StepOutcome<R>> {
     try {
       // 1. The statement's session joins the transaction.
@@ -274,7 +265,6 @@ export class Transaction<L extends Lease, K extends L = L> {
     this.#record.takeSharesOf(earlier.#record)
   }
 
-  /** Gives the connection back. Call it once. `discard`: the connection is closed, not reused. Default false. */
   release(discard = false): void {
     this.node.load.noteWorkEnded()
     this.#host.inFlight.leave(this.#use)

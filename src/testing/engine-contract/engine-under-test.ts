@@ -3,10 +3,10 @@
  * `testEngine` can test the engine.
  */
 
-import type { Executor } from '../../core/database/executor.js'
+import type { Executor } from '../../core/database/public-executor.js'
 import type { Engine, EngineNode, Lease, NodeSpec } from '../../core/execution/engine.js'
 import type { Ladder } from '../../core/routing/ladder.js'
-import type { Session } from '../../core/session/session.js'
+import type { Session } from '../../core/session/public-session.js'
 import type { Clock } from '../../core/support/clock.js'
 
 /** Abilities that an engine or its test cluster may lack. */
