@@ -2,7 +2,7 @@
 export class Html {
   readonly text: string
 
-  /** @internal Use {@link html}. */
+  /** Use {@link html}. */
   constructor(text: string) {
     this.text = text
   }

@@ -61,7 +61,7 @@ export interface ExecutionContext<L extends Lease, N extends EngineNode<L>> exte
   readonly caches: SessionCaches
   readonly ladder: Ladder
   readonly writePolicy: WritePolicy | undefined
-  /** @internal See the option of this name. */
+  /** See the option of this name. */
   readonly guarantee?: Guarantee | undefined
   /** The bound of commit wait, in milliseconds. Default: writes do not wait. */
   readonly commitWaitMs?: number | undefined
@@ -73,9 +73,9 @@ export interface ExecutionContext<L extends Lease, N extends EngineNode<L>> exte
   readonly onFullPool?: ((error: unknown) => void) | undefined
   /** `false`: no read may have another ladder than `ladder`, which has only the primary. Both may change. Default true. */
   readonly useReplicas?: boolean | undefined
-  /** @internal In a dry run: the last samples of the replicas' lag. */
+  /** In a dry run: the last samples of the replicas' lag. */
   readonly sampledLag?: () => SampledLag | undefined
-  /** @internal The ladder while replicas are on. */
+  /** The ladder while replicas are on. */
   readonly configuredLadder?: Ladder
   readonly lostWrites: LostWrites
   /** See the option of this name. Default 0. */
@@ -94,7 +94,7 @@ export interface ExecutionContext<L extends Lease, N extends EngineNode<L>> exte
   readonly watched: () => Promise<void> | undefined
   /** The other regions that take writes. Default: there are none. */
   readonly regions?: Regions | undefined
-  /** @internal Default: `db.shareWrites()` stores nothing. */
+  /** Default: `db.shareWrites()` stores nothing. */
   readonly pendingShares?: PendingShares | undefined
 }
 

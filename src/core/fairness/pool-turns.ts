@@ -26,9 +26,9 @@ type FirstWait = (proceed: () => void) => Withdraw | undefined
 export interface PoolInTurns<L> {
   /** How long a request may wait, here and in the pool together. */
   readonly timeoutMs: number
-  /** @internal Sets that deadline. Default: a plain timer. */
+  /** Sets that deadline. Default: a plain timer. */
   deadline?(onLate: () => void): Timer
-  /** @internal `undefined` as long as the pool is not divided. */
+  /** `undefined` as long as the pool is not divided. */
   shares?(): PoolShares | undefined
   /** Makes the error for a request that has waited that long. */
   timedOut(): Error

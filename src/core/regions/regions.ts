@@ -122,7 +122,7 @@ const STUCK = `writes of another region have not arrived within ${ARRIVAL_MS / 1
 
 export class Regions {
   readonly ownLog: OwnLog
-  /** @internal One for each other region. The canary sends their probes. */
+  /** One for each other region. The canary sends their probes. */
   readonly lagMeters: readonly RegionLagMeter[]
   readonly #arrivals: Arrivals
   readonly #options: RegionsOptions
@@ -148,7 +148,7 @@ export class Regions {
     return missing && this.#arrive(session, missing, isRead)
   }
 
-  /** @internal Warns once if a write's policy seems to include the other regions, which no policy waits for. */
+  /** Warns once if a write's policy seems to include the other regions, which no policy waits for. */
   notePolicy(policy: WritePolicy): void {
     const { others, log } = this.#options
     if (others.length === 0 || !isAppliedOnAll(policy)) return
@@ -184,7 +184,7 @@ export class Regions {
     return others.filter(other => missing.remote.entries.some(({ lineage }) => mayWrite(other, lineage)))
   }
 
-  /** @internal Whether `history` has positions of other regions that are not known to have arrived here. */
+  /** Whether `history` has positions of other regions that are not known to have arrived here. */
   lacks(history: History): boolean {
     const { system, timeline } = this.#options.cluster
     const remote = remoteIn(history, system)
@@ -192,7 +192,7 @@ export class Regions {
   }
 
   /**
-   * @internal For `explain()`, which queries no server: makes `causal` need a position of this region in place of those of other
+   * For `explain()`, which queries no server: makes `causal` need a position of this region in place of those of other
    * regions. Returns whether that is only an assumption, which a real read would have to check first.
    */
   assumeArrived(causal: CausalHistory): boolean {
@@ -205,7 +205,7 @@ export class Regions {
     return here === undefined || causal.isUnsureOfRemote
   }
 
-  /** @internal See {@link Missing.isUnsure}. */
+  /** See {@link Missing.isUnsure}. */
   isUnsure(session: Session): boolean {
     const { cluster } = this.#options
     return session.causal.isUnsureOfRemote || (session.guarantee === 'monotonic-reads' && hasReadRemote(session, cluster.system))

@@ -22,7 +22,7 @@ export class Reroute {
   readonly cause: unknown
   /** The outcome's reason if the primary serves the read after this. By default it follows from `reason`. */
   readonly primaryReason: PrimaryReason | undefined
-  /** @internal The error may be the application's own, so the event is published only if the next node succeeds. */
+  /** The error may be the application's own, so the event is published only if the next node succeeds. */
   readonly isTentative: boolean = false
   constructor(reason: RerouteReason, cause?: unknown, primaryReason = PRIMARY_REASON_OF[reason]) {
     this.primaryReason = primaryReason
@@ -31,7 +31,7 @@ export class Reroute {
   }
 }
 
-/** @internal A quorum could not serve the read. If no later rung does, the error says `why`. */
+/** A quorum could not serve the read. If no later rung does, the error says `why`. */
 export class NoQuorum extends Reroute {
   readonly why: string
   constructor(reason: RerouteReason, why: string, cause?: unknown) {

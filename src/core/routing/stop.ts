@@ -10,12 +10,12 @@ export interface Stop {
   readonly leave: Leave
   /** Set for a read without a slot on the primary. It queues for a connection as this caller. */
   readonly caller?: Caller | undefined
-  /** @internal `to` is a replica without a free connection. */
+  /** `to` is a replica without a free connection. */
   readonly isQueued?: boolean
-  /** @internal The read may leave that replica's queue (`overload.ts`). */
+  /** The read may leave that replica's queue (`overload.ts`). */
   readonly mayMove?: boolean
-  /** @internal The overloaded replica that the read has left for this stop. */
+  /** The overloaded replica that the read has left for this stop. */
   readonly left?: Node
-  /** @internal Set for a moved read on the primary. After this call its slot outlasts `leave`, until the result is called. */
+  /** Set for a moved read on the primary. After this call its slot outlasts `leave`, until the result is called. */
   readonly keepSlot?: () => Leave
 }

@@ -49,10 +49,9 @@ export class Bookmark {
   /** The rounds of `Spread` in which the caller has read first and last. */
   firstRound: number | undefined
   round: number | undefined
-  /** @internal With the next two fields, see {@link Requester}. */
+  /** With the next two fields, see {@link Requester}. */
   departure: Requester['departure']
   staysUntil = Number.NEGATIVE_INFINITY
-  /** @internal */
   waitAllowance: Requester['waitAllowance']
   /** What Tidemark's choices of servers have shown to the session's HTTP request: see `read/request-order.ts`. */
   ofRequest: Bookmark | undefined
@@ -60,13 +59,13 @@ export class Bookmark {
   isLongLived: (() => boolean) | undefined
   #failedWaits: FailedWaits | undefined
 
-  /** @internal The writes of other regions for which the caller has waited in vain. */
+  /** The writes of other regions for which the caller has waited in vain. */
   get failedWaits(): FailedWaits {
     this.#failedWaits ??= new FailedWaits()
     return this.#failedWaits
   }
 
-  /** @internal This caller reads for `other` in a remote region, so its waits count as those of `other`. */
+  /** This caller reads for `other` in a remote region, so its waits count as those of `other`. */
   shareFailedWaits(other: Bookmark): void {
     this.#failedWaits = other.failedWaits
   }

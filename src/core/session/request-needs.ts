@@ -32,13 +32,13 @@ export interface RequestFacts {
   readonly hasCredentials: boolean
   /** The response has ended, or has become a WebSocket or an event stream. */
   readonly isOver: boolean
-  /** @internal The request may write or has requested `latest`, and has read rows that its session's positions may lack. */
+  /** The request may write or has requested `latest`, and has read rows that its session's positions may lack. */
   readonly hasReadAhead?: boolean
-  /** @internal A read has run on the primary, or has seen as much. `isRequested`: the application has requested `latest`. */
+  /** A read has run on the primary, or has seen as much. `isRequested`: the application has requested `latest`. */
   noteFreshRead?(isRequested: boolean): void
-  /** @internal The session has got a position of the primary, which all its later reads need. */
+  /** The session has got a position of the primary, which all its later reads need. */
   notePosition?(): void
-  /** @internal Called after each read that sets {@link hasReadAhead}. */
+  /** Called after each read that sets {@link hasReadAhead}. */
   onReadAhead?: ((isRequested: boolean) => void) | undefined
 }
 
@@ -74,13 +74,13 @@ export interface ReadNeeds {
   readonly reason?: Precaution | undefined
   /** `only`: the read goes the way of a write. `last-rung`: the primary serves even if the ladder omits it. */
   readonly primary: 'only' | 'last-rung' | 'by-ladder'
-  /** @internal `latest` is a precaution in place of commit wait, so the ladder must neither degrade nor refuse the read. */
+  /** `latest` is a precaution in place of commit wait, so the ladder must neither degrade nor refuse the read. */
   readonly replacesCommitWait?: boolean
   /** Any replica may serve while there is no primary. */
   readonly fallsBack?: boolean
   /** Another region may serve, if the session's write has not arrived here. */
   readonly mayLeaveRegion?: boolean
-  /** @internal The application has asked for no guarantee, so `eventual` is no downgrade. */
+  /** The application has asked for no guarantee, so `eventual` is no downgrade. */
   readonly isOptOut?: boolean
 }
 

@@ -17,10 +17,10 @@ export interface SharedBySessions<S> {
   readonly guarantee?: Guarantee | undefined
   /** Whether the database's writes wait, so that a session may have the guarantee `commit-wait`. Default false. */
   readonly hasCommitWait?: boolean | undefined
-  /** @internal Although the guarantee is `latest`, other processes or routes may rely on the sessions' tokens. */
+  /** Although the guarantee is `latest`, other processes or routes may rely on the sessions' tokens. */
   readonly keepsTokens?: boolean | undefined
   readonly stored?: StoredPositions | undefined
-  /** @internal `undefined`: the token store has no positions of objects. */
+  /** `undefined`: the token store has no positions of objects. */
   readonly sharedWrites?: SharedWrites | undefined
   /**
    * Whether a known position in the present primary's log includes everything that the session's reads must see.
@@ -34,25 +34,25 @@ export interface SharedBySessions<S> {
   keptOf?(position: Position): Promise<Position>
   /** A position that includes every commit that was acknowledged before this call. `undefined`: not known. Never rejects. */
   latestPosition?(): Promise<Position | undefined>
-  /** @internal Whether the primary is known to answer. An idle process does not know. Default true. */
+  /** Whether the primary is known to answer. An idle process does not know. Default true. */
   hasPrimary?(): boolean
-  /** @internal Whether every replica that can serve reads has `floor`, which stands for the time `before`. Default false. */
+  /** Whether every replica that can serve reads has `floor`, which stands for the time `before`. Default false. */
   isAppliedByAll?(floor: Position, before: number): boolean
-  /** @internal See `PrimarySamples.after`. Default: no position is known. */
+  /** See `PrimarySamples.after`. Default: no position is known. */
   readonly positionAfter?: PositionAfter | undefined
   /**
    * Set if no secret is configured, because the guarantee `latest` needs none. To be called for a session that relies on
    * tokens after all. Warns, or throws `ConfigurationError`, as the start without a secret does otherwise.
    */
   readonly missSecret?: (() => void) | undefined
-  /** @internal Logs tokens that are ignored by a mistake of the program. */
+  /** Logs tokens that are ignored by a mistake of the program. */
   readonly ignoredTokens?: IgnoredTokens | undefined
-  /** @internal See `FrequentCommits.countRequest`. */
+  /** See `FrequentCommits.countRequest`. */
   countRequest?(session: S, hasWritten: boolean): void
   /** Tells the operator of a problem that any request may have again. Default: only the event `tidemark:warning`. */
   warn?(message: string): void
   /** Whether other regions take writes, too. Default false. */
   readonly hasRegions?: boolean | undefined
-  /** @internal The region of this process. */
+  /** The region of this process. */
   readonly region?: string | undefined
 }

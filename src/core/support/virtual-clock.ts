@@ -11,7 +11,6 @@ interface PendingTimer {
  * the order of their times; timers for the same time fire in the order of their creation. The seed determines
  * the random numbers.
  *
- * @internal
  */
 export class VirtualClock implements Clock {
   /** `wallNow()` minus `now()`. Set it to simulate hosts whose clocks disagree. Milliseconds. */

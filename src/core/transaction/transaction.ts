@@ -107,16 +107,14 @@ export class Transaction<L extends Lease, K extends L = L> implements PublicTran
   readonly node: Node
   readonly lease: L
   readonly kept: K
-  /** @internal Whether each read must see every commit that was acknowledged before it, and runs on a replica. */
+  /** Whether each read must see every commit that was acknowledged before it, and runs on a replica. */
   readonly needsLatest: boolean
-  /** @internal */
   readonly route: TransactionRoute | undefined
-  /** @internal The bookmark of the caller that has begun a read-only transaction. */
+  /** The bookmark of the caller that has begun a read-only transaction. */
   bookmark: Bookmark | undefined
   held: Promise<unknown> | undefined
-  /** @internal Whether all reads of the open transaction use its first snapshot. `undefined`: not known. */
+  /** Whether all reads of the open transaction use its first snapshot. `undefined`: not known. */
   keepsSnapshot: boolean | undefined
-  /** @internal */
   readonly reads: TransactionReads<L>
   readonly #host: TransactionContext<L>
   readonly #link: TransactionLink<L, K>
@@ -128,7 +126,6 @@ export class Transaction<L extends Lease, K extends L = L> implements PublicTran
   #hasSnapshot = false
   #holdsLocks = false
 
-  /** @internal */
   constructor(host: TransactionContext<L>, link: TransactionLink<L, K>, connection: KeptLease<L, K>, route?: TransactionRoute) {
     const { node, lease } = connection
     this.#host = host
@@ -150,7 +147,7 @@ export class Transaction<L extends Lease, K extends L = L> implements PublicTran
     return this.#link.statusOf(this.lease) !== 'idle'
   }
 
-  /** @internal Whether the open transaction can only be rolled back. */
+  /** Whether the open transaction can only be rolled back. */
   get hasFailed(): boolean {
     return this.#link.statusOf(this.lease) === 'failed'
   }
@@ -205,7 +202,7 @@ export class Transaction<L extends Lease, K extends L = L> implements PublicTran
     return mustSee && this.#link.statusOf(this.lease) === 'open' ? this.#catchUp(canMove, signal, session) : undefined
   }
 
-  /** @internal Whether this server may lack something that the session's HTTP request has seen on another one meanwhile. */
+  /** Whether this server may lack something that the session's HTTP request has seen on another one meanwhile. */
   isBehindRequest(session: Session | undefined): boolean {
     const { callers, context } = this.#host
     const bookmark = this.route?.isBoundToRequest ? requestBookmarkOf(session) : undefined
@@ -255,12 +252,12 @@ export class Transaction<L extends Lease, K extends L = L> implements PublicTran
     this.putWhenCommitted(session, key, rows && { rows })
   }
 
-  /** @internal Like {@link keepWhenCommitted}, also for a value of `session.put()`. */
+  /** Like {@link keepWhenCommitted}, also for a value of `session.put()`. */
   putWhenCommitted(session: Session, key: string, value: KeptValue | undefined): void {
     this.#record.stage(session, key, value)
   }
 
-  /** @internal The open transaction of `earlier` has moved here, so `db.shareWrites()` waits for this commit. */
+  /** The open transaction of `earlier` has moved here, so `db.shareWrites()` waits for this commit. */
   continueFrom(earlier: Transaction<L, K>): void {
     this.#record.takeSharesOf(earlier.#record)
   }

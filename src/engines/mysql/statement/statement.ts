@@ -26,26 +26,26 @@ export interface Statement {
   readonly reason: string
   /** Whether the text may change data, also by a stored function. */
   readonly mayWrite: boolean
-  /** @internal Whether the text's only purpose is state that a reset removes. Default false. */
+  /** Whether the text's only purpose is state that a reset removes. Default false. */
   readonly onlyLeavesState?: boolean | undefined
   /** Whether the text touches no row and takes no lock: SET, USE, `RELEASE_LOCK()` and the like. Default false. */
   readonly onlyChangesSession?: boolean
-  /** @internal Whether the text changes no data, although it may take a lock or leave state. Default false. */
+  /** Whether the text changes no data, although it may take a lock or leave state. Default false. */
   readonly writesNothing?: boolean
-  /** @internal Whether the text itself writes, so that a read-only server refuses it. Code that it calls does not count. Default false. */
+  /** Whether the text itself writes, so that a read-only server refuses it. Code that it calls does not count. Default false. */
   readonly writesByText?: boolean | undefined
-  /** @internal Whether `db.replica.pool` sends it to a replica even without {@link replica}, as with FOR SHARE. Default false. */
+  /** Whether `db.replica.pool` sends it to a replica even without {@link replica}, as with FOR SHARE. Default false. */
   readonly suitsReadPool?: boolean | undefined
-  /** @internal Whether the text asks a server how far its replication is, as SHOW REPLICA STATUS does. Default false. */
+  /** Whether the text asks a server how far its replication is, as SHOW REPLICA STATUS does. Default false. */
   readonly showsReplication?: boolean | undefined
   readonly state: StateUse
   /** Whether the text itself shows that it leaves state. With a stored function, for example, that is only possible. */
   readonly leavesState: boolean
   /** Whether the text shows what the statement before it has done: `FOUND_ROWS()`, `SHOW WARNINGS` and the like. */
   readonly looksBack: boolean
-  /** @internal What the text expects of earlier statements on its connection, such as `LAST_INSERT_ID()` or `@total`. Default: nothing. */
+  /** What the text expects of earlier statements on its connection, such as `LAST_INSERT_ID()` or `@total`. Default: nothing. */
   readonly expects?: readonly string[] | undefined
-  /** @internal The user variables that the text may assign. Default: none. */
+  /** The user variables that the text may assign. Default: none. */
   readonly assigns?: readonly string[] | undefined
   /** Whether the text is SET TRANSACTION for the next transaction alone. */
   readonly setsNextTransaction: boolean
@@ -67,9 +67,9 @@ export interface Statement {
   readonly isSkimmed?: boolean
   readonly isMulti: boolean
   readonly changesCatalog: boolean
-  /** @internal Whether the text has DDL that is no migration, because its object is temporary. Default false. */
+  /** Whether the text has DDL that is no migration, because its object is temporary. Default false. */
   readonly hasTemporaryDdl?: boolean | undefined
-  /** @internal Whether the text begins with USE. Default false. */
+  /** Whether the text begins with USE. Default false. */
   readonly changesDatabase?: boolean
   /** The server that a comment asks for: `tidemark: primary` or `tidemark: replica`. */
   readonly hint: 'primary' | 'replica' | undefined

@@ -6,7 +6,7 @@ import type { SearchPath, SessionUse, Statement, StateUse } from './index.js'
 export interface Classified extends SqlClassified, SessionUse {
   readonly statement: Statement
   readonly state: StateUse
-  /** @internal Whether it names a table that standbys have, or runs code that may read one. Default false. */
+  /** Whether it names a table that standbys have, or runs code that may read one. Default false. */
   readonly showsReplicatedRows?: boolean
   /**
    * Whether the statement may run code of the application. Then the server must undo what it leaves, whatever `state`

@@ -59,7 +59,6 @@ export interface StatementResult<R> {
 
 export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = Kept<T>> {
   readonly transaction: Transaction<T['lease'], K>
-  /** @internal */
   readonly writes: TransactionWrites
   protected readonly target: NodeOf<T>
   /**

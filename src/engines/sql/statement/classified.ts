@@ -15,13 +15,13 @@ export interface SqlStatement extends StatementFacts {
   readonly onlyLeavesState?: boolean | undefined
   /** Whether the text touches no row and takes no lock, so that it has no replica to wait for. Default false. */
   readonly onlyChangesSession?: boolean
-  /** @internal Whether the text changes no data, although it may take a lock or leave state. Default false. */
+  /** Whether the text changes no data, although it may take a lock or leave state. Default false. */
   readonly writesNothing?: boolean
-  /** @internal Whether the text itself writes, so that a read-only server refuses it. Code that it calls does not count. Default false. */
+  /** Whether the text itself writes, so that a read-only server refuses it. Code that it calls does not count. Default false. */
   readonly writesByText?: boolean | undefined
-  /** @internal Whether `db.replica.pool` sends it to a replica even if `db.pool` does not. Default false. */
+  /** Whether `db.replica.pool` sends it to a replica even if `db.pool` does not. Default false. */
   readonly suitsReadPool?: boolean | undefined
-  /** @internal Whether the text asks a server how far its replication is. Default false. */
+  /** Whether the text asks a server how far its replication is. Default false. */
   readonly showsReplication?: boolean | undefined
   /** Whether the text is too long to parse, so that its kind is only what `skim` has found. Default false. */
   readonly isSkimmed?: boolean
@@ -29,7 +29,7 @@ export interface SqlStatement extends StatementFacts {
   readonly isMulti: boolean
   /** Whether the text may change the schema. */
   readonly changesCatalog: boolean
-  /** @internal Whether the text has DDL that is no migration, because its object is temporary. Default false. */
+  /** Whether the text has DDL that is no migration, because its object is temporary. Default false. */
   readonly hasTemporaryDdl?: boolean | undefined
   /** Whether the text tells of the statement before it, and so must run on the same server. Default false. */
   readonly looksBack?: boolean
@@ -53,7 +53,7 @@ export interface SqlClassified {
    * count here. Default false.
    */
   readonly onlyReads?: boolean
-  /** @internal See `OrderFacts`. Default false. */
+  /** See `OrderFacts`. Default false. */
   readonly showsReplicatedRows?: boolean
   /**
    * Whether the statement counts as a read for one reason alone: the application says so, by a hint or an option. On

@@ -26,7 +26,7 @@ export interface Lease extends EngineLease {
   readonly internalQueries: InternalQueries
   /** The pooler that the connection leads through, if any. Each statement may then reach another server, see `pooler.ts`. */
   readonly pooler: Pooler | undefined
-  /** @internal See {@link Tag.preparesCleanUp}. Default false. */
+  /** See {@link Tag.preparesCleanUp}. Default false. */
   readonly preparesCleanUp?: boolean
   /** Asks again which server the connection leads to, and for its position. Rejects when there is no answer. */
   renew(): Promise<unknown>

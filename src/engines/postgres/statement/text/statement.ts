@@ -71,17 +71,17 @@ export interface Statement {
    * `set_config(…, true)` with constants, parameters, casts, and elements of a JSON array.
    */
   readonly onlySetsLocally: boolean
-  /** @internal Whether the text's only purpose is state that a reset removes. Default false. */
+  /** Whether the text's only purpose is state that a reset removes. Default false. */
   readonly onlyLeavesState?: boolean | undefined
   /** Whether the text touches no row and takes no lock: SET, `set_config()`, an unlock, a savepoint and the like. Default false. */
   readonly onlyChangesSession?: boolean
-  /** @internal Whether the text changes no data, although it may take a lock or leave state. Default false. */
+  /** Whether the text changes no data, although it may take a lock or leave state. Default false. */
   readonly writesNothing?: boolean
-  /** @internal Whether the text itself writes, so that a read-only server refuses it. Code that it calls does not count. Default false. */
+  /** Whether the text itself writes, so that a read-only server refuses it. Code that it calls does not count. Default false. */
   readonly writesByText?: boolean | undefined
-  /** @internal Whether `db.replica.pool` sends it to a replica even if `db.pool` does not. Default false. */
+  /** Whether `db.replica.pool` sends it to a replica even if `db.pool` does not. Default false. */
   readonly suitsReadPool?: boolean | undefined
-  /** @internal Whether the text asks a server how far its replication is. Default false. */
+  /** Whether the text asks a server how far its replication is. Default false. */
   readonly showsReplication?: boolean | undefined
   /** What the text itself does with its session. `Classified` adds the code that it reaches. */
   readonly ownUse: SessionUse
@@ -117,7 +117,7 @@ export interface Statement {
   readonly commits: boolean
   /** Whether the text may change PostgreSQL's catalog (DDL, DO). Then Tidemark checks the catalog at once. */
   readonly changesCatalog: boolean
-  /** @internal Whether the text has DDL that is no migration, because its object is temporary. Default false. */
+  /** Whether the text has DDL that is no migration, because its object is temporary. Default false. */
   readonly hasTemporaryDdl?: boolean | undefined
   /** Whether the text has COPY … TO STDOUT. That is a read, but its rows arrive by the copy protocol. */
   readonly copyTo: boolean
