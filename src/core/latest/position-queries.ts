@@ -12,6 +12,10 @@
  * nothing was acknowledged, and the earlier position is still enough.
  *
  * **Only the present primary's answer counts.** A server that was replaced knows nothing of its successor's commits.
+ *
+ * **The query can fail while the primary serves the application,** because it needs a connection of its own, which a
+ * connection limit refuses and a full pooler keeps waiting. Each read would then pay for a login or a timeout. So reads stop
+ * asking (`isFailing`), and the primary serves them, which is always right. Their `retry()` finds out when that can end.
  */
 
 import type { EngineNode, LatestAnswer, Lease } from '../execution/engine.js'
@@ -29,6 +33,10 @@ interface Known extends Latest {
   readonly ended: string | undefined
 }
 
+/** One failure is normal after a closed connection, or with a slow login to a remote primary. */
+const FAILING_AFTER = 2
+const RETRY_MS = 1_000
+
 export class PositionQueries<L extends Lease, N extends EngineNode<L>> {
   readonly #context: ExecutionContext<L, N>
   /** Reads the log after each answer. `undefined` without the option `latestByTable`. */
@@ -44,7 +52,8 @@ export class PositionQueries<L extends Lease, N extends EngineNode<L>> {
   #sent: Promise<Latest | undefined> | undefined
   /** The query that has not been sent yet. */
   #next: Promise<Latest | undefined> | undefined
-  #isFailing = false
+  /** The queries in a row that have failed. */
+  #failures = 0
 
   constructor(context: ExecutionContext<L, N>) {
     this.#context = context
@@ -63,6 +72,15 @@ export class PositionQueries<L extends Lease, N extends EngineNode<L>> {
   /** Whether a query is under way, or about to be sent. */
   get isQuerying(): boolean {
     return this.#sent !== undefined || this.#next !== undefined
+  }
+
+  get isFailing(): boolean {
+    return this.#failures >= FAILING_AFTER
+  }
+
+  /** Sends a query that nobody waits for, unless one is under way or the last one is recent. */
+  retry(): void {
+    if (!this.isQuerying && this.#context.clock.now() - this.queriedAt >= RETRY_MS) void this.fetch()
   }
 
   /**
@@ -101,7 +119,7 @@ export class PositionQueries<L extends Lease, N extends EngineNode<L>> {
     try {
       const onAnswer = this.onSend?.()
       const answer = await this.#answerOf(primary)
-      this.#isFailing = false
+      this.#failures = 0
       const position = answer && this.#enter(primary, answer)
       ceiling.position = position
       if (position !== undefined) onAnswer?.(position, answer!.connection)
@@ -110,17 +128,17 @@ export class PositionQueries<L extends Lease, N extends EngineNode<L>> {
       return position
     } catch (error) {
       monitor.nudge()
-      if (!this.#isFailing) void this.#warnUnlessDown(primary, error)
-      this.#isFailing = true
+      if (++this.#failures === FAILING_AFTER) void this.#warnUnlessDown(primary, error)
       return undefined
     }
   }
 
-  /** A primary that is down has a log line of its own, which says what that means for reads. Never rejects. */
+  /** A primary that is down has a log line of its own, and its failures say nothing of the time after. Never rejects. */
   async #warnUnlessDown(primary: Node, error: unknown): Promise<void> {
     const { monitor, warn } = this.#context
     await monitor.refresh()
-    if (primary.usable && !monitor.isStopped) warn(unanswered(primary, error))
+    if (!primary.usable) this.#failures = 0
+    else if (!monitor.isStopped) warn(unanswered(primary, error))
   }
 
   async #answerOf(primary: Node): Promise<LatestAnswer | undefined> {

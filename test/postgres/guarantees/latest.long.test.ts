@@ -261,7 +261,35 @@ describe('the query for the primary', () => {
     vi.spyOn(PostgresNode.prototype, 'latest').mockRejectedValue(new Error('too many connections'))
     for (let round = 0; round < 3; round++) await db.pool.query(READ)
     expect(last()).toMatchObject({ node: 'primary', guarantee: 'latest', fallback: 'uncertain' })
+    await until(() => lines.length > 0, 'the failure is logged')
     expect(lines).toEqual([expect.stringContaining('too many connections')])
+  })
+
+  test('holds up no read while it keeps failing, and is used again once it works', async () => {
+    // The monitor takes the only connection that this user may have.
+    await outsider.query("CREATE USER watcher PASSWORD 'secret' IN ROLE pg_monitor CONNECTION LIMIT 1")
+    await cluster.caughtUp()
+    const monitor = { user: 'watcher', password: 'secret' }
+    const { db, last } = await open({ monitor, ladder: PATIENT, logger: { warn() {} } })
+    for (let round = 0; round < 2; round++) await db.pool.query(READ)
+    expect(last()).toMatchObject({ node: 'primary', fallback: 'uncertain' })
+
+    // A full pooler does not refuse a query, but lets it wait.
+    const { latest } = PostgresNode.prototype
+    let letThrough = () => {}
+    const held = new Promise<void>(resolve => {
+      letThrough = resolve
+    })
+    onTestFinished(letThrough)
+    vi.spyOn(PostgresNode.prototype, 'latest').mockImplementation(function (this: PostgresNode, ...args) {
+      return held.then(() => latest.apply(this, args))
+    })
+    const n = await count()
+    expect(await nOf(db.pool.query(READ))).toBe(n)
+
+    await outsider.query('ALTER USER watcher CONNECTION LIMIT -1')
+    letThrough()
+    await until(() => db.pool.query(READ).then(() => last()?.node === 'replica-1'), 'the replica serves again')
   })
 })
 
