@@ -49,7 +49,7 @@ test('without a primary, reads fail at once, one line per outage says why, and e
 
     const startedAt = simulation.now()
     for (let read = 0; read < 10; read++)
-      await expect(during(() => db.readLatest(['k']))).rejects.toThrow('no server could serve')
+      await expect(during(() => db.readLatest(['k']))).rejects.toThrow('connection to a refused')
     expect(simulation.now() - startedAt).toBeLessThan(50)
     expect(await during(() => db.eventual.read(['k']))).toHaveLength(1)
     expect(lines.splice(0)).toEqual([expect.stringMatching(/^warn: reads fail until there is a primary \(a: .+db\.eventual$/)])

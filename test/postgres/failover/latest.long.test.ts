@@ -56,6 +56,8 @@ test('without a primary a read fails or degrades, and after the failover it sees
   await killPrimary(cluster, { successor: 'replica-1' })
   await expect(read(db)).rejects.toMatchObject({ code: 'TIDEMARK_NOT_SERVED' })
   await until(() => db.status().every(({ role, usable }) => role !== 'primary' || !usable), 'the primary is missed')
+  // Without a session, the error is that of a plain pool.
+  await expect(db.pool.query('SELECT n FROM counter')).rejects.toMatchObject({ code: 'ECONNREFUSED' })
   expect(await read(db, { ladder: [fastest(), stale({ maxLagMs: 600_000 })] })).toMatchObject({
     guarantee: 'eventual',
     fallback: 'no-primary',
