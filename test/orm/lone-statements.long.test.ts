@@ -1,6 +1,7 @@
 /** A statement whose connection is released right after it is refused if its state would be lost. */
 import { createRequire } from 'node:module'
 import knex from 'knex'
+import { CompiledQuery, Kysely, MysqlDialect, PostgresDialect, sql } from 'kysely'
 import pg from 'pg'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { Tidemark as Mysql } from '../../src/engines/mysql/index.js'
@@ -45,17 +46,21 @@ const LUCID = {
 
 type Send = (text: string) => Promise<unknown>
 
+function openOn({ engine, login, options }: Servers, more: object): Postgres {
+  const db = (engine === 'postgres' ? Postgres : Mysql).open({ primary: { config: login() }, ...options(more) } as never)
+  onTestFinished(() => db.close())
+  return db as Postgres
+}
+
+function kyselyOn(servers: Servers, more: object, hooks = {}): Kysely<unknown> {
+  const config = { pool: openOn(servers, more).pool, ...hooks } as never
+  return new Kysely({ dialect: servers.engine === 'postgres' ? new PostgresDialect(config) : new MysqlDialect(config) })
+}
+
 function pathsOf(servers: Servers): Record<string, (logger: object) => Promise<Send>> {
   const { engine, login } = servers
-
-  function open(more: object) {
-    const db = (engine === 'postgres' ? Postgres : Mysql).open({
-      primary: { config: login() },
-      ...servers.options(more),
-    } as never)
-    onTestFinished(() => db.close())
-    return db as Postgres
-  }
+  const open = (more: object) => openOn(servers, more)
+  const throughKysely = (orm: Kysely<unknown>) => (text: string) => sql.raw(text).execute(orm)
   const through = (pool: unknown) => (text: string) => query(pool as never, text)
 
   const ofAdapters = Object.entries(ADAPTERS).map(([name, create]) => {
@@ -77,6 +82,8 @@ function pathsOf(servers: Servers): Record<string, (logger: object) => Promise<S
       const session = open({ logger }).session()
       return text => session.query(text)
     },
+    Kysely: async logger => throughKysely(kyselyOn(servers, { logger, guarantee: 'latest' })),
+    'Kysely with one server': async logger => throughKysely(kyselyOn(servers, { logger, replicas: [] })),
     ...Object.fromEntries(ofAdapters),
   }
 }
@@ -146,6 +153,22 @@ describeEachEngine('a lone statement', servers => {
   })
 
   describe('in Knex', () => testKnex(servers))
+
+  test('in Kysely, a setting is accepted from a hook, or on a connection that then needs no query', async () => {
+    const setting = CompiledQuery.raw(servers.sql.setZone)
+    const onReserveConnection = (connection: Pick<Kysely<unknown>, 'executeQuery'>) => connection.executeQuery(setting)
+    const orm = kyselyOn(servers, { guarantee: 'latest' }, { onReserveConnection })
+
+    await orm.connection().execute(async () => {})
+    await orm.connection().execute(connection => connection.executeQuery(setting))
+    expect((await sql.raw(servers.sql.noon).execute(orm)).rows).toMatchObject([{ noon: '20' }])
+
+    await expect(orm.executeQuery(setting)).rejects.toMatchObject(REFUSAL)
+  })
+
+  test("in Kysely, a setting that fails keeps the server's error", async () => {
+    await expect(sql`SET nonsense = 1`.execute(kyselyOn(servers, {}))).rejects.toThrow('nonsense')
+  })
 
   if (engine !== 'postgres') return
 

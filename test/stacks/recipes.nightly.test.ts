@@ -66,7 +66,15 @@ afterAll(async () => {
   await app?.remove()
 })
 
-describe('stacks, on PostgreSQL', () => testStacks('PostgreSQL', startPostgres, [...ADAPTERS, ...RECIPES]))
+describe('stacks, on PostgreSQL', () => {
+  testStacks('PostgreSQL', startPostgres, [...ADAPTERS, ...RECIPES])
+
+  test('a SET is refused only if its library has checked out a client just for it', async () => {
+    const urls = ['primary', REPLICA].map(node => servers.cluster.url(node))
+    const refused = JSON.parse(await app.run(process.execPath, ['dist/lone-statements.js', ...urls]))
+    expect(refused).toEqual(['pg-promise', 'Kysely', 'MikroORM'].map(name => `${name}: TIDEMARK_CONFIGURATION`))
+  })
+})
 describeFlavor('mysql', 'stacks', () => testStacks('MySQL', startMysql, ADAPTERS))
 
 function testStacks(engine: string, startServers: () => Promise<CountingServers>, stacks: readonly Stack[]): void {

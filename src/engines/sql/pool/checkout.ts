@@ -52,6 +52,7 @@ import { runStream, type StreamWork } from './client-states/run-stream.js'
 import { Unconnected } from './client-states/unconnected.js'
 import { Untouched } from './client-states/untouched.js'
 import { type ClientStatement, type SqlHeldConnection, type StatementResult, sessionOf } from './held-connection.js'
+import { LoneCheckout } from './lone-checkout.js'
 import type { PlainTransaction } from './plain-transaction.js'
 import { StatementQueue } from './statement-queue.js'
 
@@ -83,6 +84,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   heldConnection: C | undefined
   readonly statements: SqlStatements<T>
   readonly queue: StatementQueue
+  protected readonly lone: LoneCheckout<T>
   readonly #options: SqlCheckoutOptions<T>
   /** What the client has seen with commit wait. After a statement of a session, it is that session's. */
   #bookmark: Bookmark | undefined
@@ -101,6 +103,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   constructor(options: SqlCheckoutOptions<T>) {
     this.#options = options
     this.statements = options.statements
+    this.lone = new LoneCheckout(this.statements)
     this.queue = new StatementQueue(() => this.isClosed && !this.outlivesConnection, options.onDrain)
     this.stopCounting = this.statements.openCheckouts.begin()
   }
@@ -181,6 +184,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
       const endsTransaction = () => this.inTransaction && this.#factsOf(input).kind === 'end'
       done = await this.enqueue(() => this.#runCancellable(input, values, options), endsTransaction, input)
     } catch (error) {
+      this.lone.ruleOut()
       throw this.failed(error)
     }
 
@@ -188,6 +192,11 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     if (acknowledged !== undefined) options.logEntry?.noteHeld()
     if (acknowledged !== undefined) await acknowledged
     return done.result
+  }
+
+  /** The error that the application's `release()` of `client` must throw after its work: see `lone-checkout.ts`. */
+  refusalAtRelease(client?: unknown): Error | undefined {
+    return this.lone.last === undefined || this.isBusy || this.isReleased ? undefined : this.lone.refusal(client)
   }
 
   /** Releases the client, and its connection when all statements have ended. With `discard`, that is closed at once. */
@@ -335,6 +344,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
       this.queue.throwIfAborted()
       const classified = this.statements.classify(text, options, this.heldConnection?.transaction.kept)
       this.#refuseWrite(classified, text)
+      this.lone.noteStatement(text, classified)
       return this.state.run({ input, values, classified, scope, options, isRetry })
     }
 
@@ -344,6 +354,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
 
   /** Lends `work` a connection for a cursor or a stream. Call it within {@link enqueue}. */
   protected async stream(text: string | undefined, work: StreamWork<T, C>): Promise<unknown> {
+    this.lone.ruleOut()
     const scope = this.#options.scope(text)
     const entry = needsEntry(NO_OPTIONS) ? this.statements.beginEntry(scope, text) : undefined
     if (entry === undefined) return await this.#stream(scope, text, NO_OPTIONS, work)

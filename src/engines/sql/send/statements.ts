@@ -159,6 +159,12 @@ export abstract class SqlStatements<T extends SqlTypes> {
     return loneStateRefusal(this.stateFactsOf(classified, text), text, this.executor.log)
   }
 
+  /** @internal Whether the text begins a transaction, or does nothing but leave state. */
+  isOnlyForLater(text: string | undefined, classified: T['classified']): boolean {
+    const { transactionAfter, onlyLeavesState } = this.stateFactsOf(classified, text)
+    return transactionAfter === 'open' || onlyLeavesState === true
+  }
+
   /** @internal What lets a plain transaction with these options begin on a replica. */
   deferralFor(options: StatementOptions): BeginDeferral | undefined {
     return options.side === 'replica' ? this.#deferralOfReplicaPool : this.deferral
