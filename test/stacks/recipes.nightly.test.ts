@@ -70,9 +70,9 @@ describe('stacks, on PostgreSQL', () => {
   testStacks('PostgreSQL', startPostgres, [...ADAPTERS, ...RECIPES])
 
   test('a SET is refused only if its library has checked out a client just for it', async () => {
-    const urls = ['primary', REPLICA].map(node => servers.cluster.url(node))
-    const refused = JSON.parse(await app.run(process.execPath, ['dist/lone-statements.js', ...urls]))
-    expect(refused).toEqual(['pg-promise', 'Kysely', 'MikroORM'].map(name => `${name}: TIDEMARK_CONFIGURATION`))
+    const url = servers.cluster.url('primary')
+    const refused = ['pg-promise', 'Kysely', 'MikroORM'].map(name => `${name}: TIDEMARK_CONFIGURATION`)
+    expect(await app.run(process.execPath, ['dist/lone-statements.js', url])).toContain(JSON.stringify(refused))
   })
 })
 describeFlavor('mysql', 'stacks', () => testStacks('MySQL', startMysql, ADAPTERS))

@@ -19,9 +19,12 @@ const KYSELY_EXECUTOR = /executeQuery .*query-executor-base\.js/
 const OF_MIKRO_ORM = /^(?:set (?:names \S+|foreign_key_checks = 0|session_replication_role = '\w+');?\s*)+$/
 const STACK_FRAMES = 30
 
-/** A task or a transaction has a callback, and a client from `connect()` has options. */
+/**
+ * A task or a transaction has a callback, and a client from `connect()` has options. The context stays on the client when
+ * pg-promise has released it, but loses its `db`.
+ */
 interface PgPromiseClient {
-  readonly $ctx?: { readonly cb?: unknown; readonly cnOptions?: unknown; readonly txCount?: unknown }
+  readonly $ctx?: { readonly db?: { readonly client?: unknown } | null; readonly cb?: unknown; readonly cnOptions?: unknown }
 }
 
 export class LoneCheckout<T extends SqlTypes> {
@@ -59,7 +62,7 @@ export class LoneCheckout<T extends SqlTypes> {
 
 function isLoneInPgPromise(client: PgPromiseClient | undefined): boolean {
   const context = client?.$ctx
-  return context?.txCount === 0 && context.cb === undefined && context.cnOptions === undefined
+  return context !== undefined && context.db?.client === client && context.cb === undefined && context.cnOptions === undefined
 }
 
 function isLoneInKysely(text: string): boolean {

@@ -5,13 +5,14 @@ import pgPromise from 'pg-promise'
 import { tidemark } from 'tidemark/postgres'
 
 const SET = 'SET ROLE pg_monitor'
-const [primary, ...replicas] = process.argv.slice(2) as [string, ...string[]]
-const db = await tidemark({ primary, replicas, pollTimeoutMs: 30_000, logger: { warn() {} } })
+const primary = process.argv[2] as string
+// With one server, a client object outlasts its checkout.
+const db = await tidemark({ primary, waitForCatalog: true, pollTimeoutMs: 30_000, logger: { warn() {} } })
 
 function Pool() {
   return db.pool
 }
-const pgp = pgPromise({ schema: 'public' })
+const pgp = pgPromise()
 Object.assign(pgp, { pg: { ...pgp.pg, Pool } })
 const promised = pgp(primary)
 
@@ -24,7 +25,12 @@ const ways: Record<string, () => Promise<unknown>> = {
   'pg-promise': () => promised.none(SET),
   'pg-promise, a task': () => promised.task(task => task.none(SET)),
   'pg-promise, a client': () => promised.connect().then(client => client.none(SET).then(() => client.done())),
-  'pg-promise, its schema': () => promised.one('SELECT 1'),
+  'a client that pg-promise has used before': async () => {
+    await promised.one('SELECT 1')
+    const client = await db.pool.connect()
+    await client.query(SET)
+    client.release()
+  },
   Kysely: () => sql.raw(SET).execute(kysely),
   'Kysely, a connection': () => kysely.connection().execute(connection => sql.raw(SET).execute(connection)),
   MikroORM: () => mikro.em.fork().execute(SET),
