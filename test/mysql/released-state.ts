@@ -131,6 +131,14 @@ export function describeReleasedState(clusterOf: () => Cluster): void {
     })
   })
 
+  test.each(['SHOW WARNINGS', 'SELECT @@warning_count'])('%s is refused after the reset that has cleared them', async text => {
+    const { db } = await alone({ guarantee: 'latest' })
+    const pool = db.pool.promise()
+
+    await pool.query('SELECT 1 / 0, @resets := 1')
+    await expect(pool.query(text)).rejects.toThrow(/getConnection/)
+  })
+
   test('the next statement gets the id of a plain INSERT, as on a plain pool', async () => {
     const { db } = await alone({ guarantee: 'latest' })
     const pool = db.pool.promise()

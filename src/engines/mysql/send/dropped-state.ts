@@ -11,7 +11,8 @@ const MAX_KINDS = 20
 /** The beginning of a statement, without any value. */
 const KIND = /^\s*(set\s+(?:(?:session|local)\s+)?[@\w.]+|\w+)/i
 const MAX_VARIABLES = 100
-const OF_PREVIOUS_STATEMENT = /last_insert_id|identity|found_rows|row_count/i
+/** Its result says truthfully that the lock is not held, and Lucid sends it in any case. */
+const RELEASE_LOCK = 'RELEASE_LOCK()'
 const REMEDY = 'Send statements that belong together on one connection from getConnection()'
 
 export class DroppedState {
@@ -28,13 +29,13 @@ export class DroppedState {
 
   /**
    * The first statement of a lease expects this state. If a promise is returned, the statement waits for it. It rejects if the
-   * state is known to be gone, because the statement would go on with 0, NULL or the id of another row.
+   * state is known to be gone, because the statement would go on with 0, NULL, or the id or warnings of another statement.
    */
   beforeFirstStatement(lease: Lease, expects: readonly string[], user: unknown): Promise<void> | undefined {
     const builtIn = expects.filter(name => !USER_VARIABLE.test(name))
     for (const name of builtIn) this.#ofExpected(name)
 
-    const trace = builtIn.find(name => OF_PREVIOUS_STATEMENT.test(name))
+    const trace = builtIn.find(name => name !== RELEASE_LOCK)
     const hasTraces = lease.connection === this.#lastReleased && lease.hasTracesOf(user)
     if (trace !== undefined && !hasTraces) {
       // Otherwise a connection with the traces of several users would be refused for good.
