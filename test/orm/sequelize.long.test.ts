@@ -237,6 +237,23 @@ describeEachEngine('tidemark/sequelize', servers => {
       expect(db.pool).toHaveProperty('options.idleTimeoutMillis', 2 ** 31 - 1)
     })
 
+    test('a new type is parsed once the ids can be reloaded, however often that has failed', async () => {
+      const lines: string[] = []
+      const run = (text: string) => servers.cluster.query('primary', text)
+      await run("CREATE ROLE typed LOGIN PASSWORD 'typed'")
+      const orm = create({ username: 'typed', password: 'typed' })
+      await attach(orm, servers.options({ replicas: [], logger: { warn: line => lines.push(line) } }))
+      const moods = () => select(orm, "SELECT '{calm}'::mood[] AS moods")
+      const grant = async () => void (await run('GRANT SELECT ON pg_range TO PUBLIC'))
+      onTestFinished(grant)
+
+      await run("CREATE TYPE mood AS ENUM ('calm'); REVOKE SELECT ON pg_range FROM PUBLIC")
+      await expect.poll(() => moods().then(() => lines.join())).toContain('could not reload its type ids')
+      await grant()
+
+      await expect.poll(moods).toEqual([{ moods: ['calm'] }])
+    })
+
     test('useMaster moves a deferred transaction to the primary', async () => {
       const { orm, db } = await attached({}, { deferBegin: true })
       const where = (useMaster: boolean) => () => orm.transaction(transaction => select(orm, WHERE, { transaction, useMaster }))

@@ -16,9 +16,11 @@ import { type PostgresManager, primaryPoolOf } from './internals.js'
 const MAX_WAIT_MS = 5_000
 /** How long a server has to answer before the next one is asked too. */
 const HEAD_START_MS = 500
-const MAX_ATTEMPTS = 3
+const AWAITED_ATTEMPTS = 3
+/** The pause between later attempts. It doubles, because the cause may be a catalog that is too large to read in time. */
+const FIRST_PAUSE_MS = 500
 const NOT_LOADED =
-  'Sequelize could not reload its type ids, so it may return a type that was created after attach() as text. Run migrations before attach()'
+  'Sequelize could not reload its type ids. Until a retry succeeds, it may return a type that was created after attach() as text. Run migrations before attach()'
 
 /** A connection has the parsers of the instance that has supplied its server, whichever instance reads. So all need each id. */
 export function shareTypeIds(managers: readonly PostgresManager[]): void {
@@ -35,30 +37,33 @@ export function shareTypeIds(managers: readonly PostgresManager[]): void {
   }
 }
 
-/** Makes the instance's first queries wait for the ids. If that fails, they go ahead, and the next query retries. */
+/** Makes the instance's first queries wait for the ids. If that fails, they go ahead. Later queries retry, in the end without waiting. */
 export function loadTypeIdsAtFirstQuery(manager: PostgresManager, attachment: Attachment): void {
   const waitMs = Math.min(primaryPoolOf(manager).acquireTimeoutMillis, MAX_WAIT_MS)
   const refresh = (lease: Lease) => addNewTypes(manager, Reflect.get(lease, 'connection')).then(() => true)
   let attempts = 0
+  let retryAt = Number.NEGATIVE_INFINITY
   let loading: Promise<void> | undefined
 
   async function load(): Promise<void> {
     const nodes = serversForTypes(attachment.nodes)
     if (nodes.length === 0) return
 
-    attempts++
     const isLoaded = await loadFromAny(nodes, node => onNode(node, waitMs, refresh))
-    if (!isLoaded && attempts < MAX_ATTEMPTS) return
+    if (isLoaded) attachment.beforeCheckout = undefined
+    if (isLoaded || ++attempts < AWAITED_ATTEMPTS) return
 
-    attachment.beforeCheckout = undefined
-    if (!isLoaded) attachment.log.warn(NOT_LOADED)
+    retryAt = systemClock.now() + FIRST_PAUSE_MS * 2 ** (attempts - AWAITED_ATTEMPTS)
+    if (attempts === AWAITED_ATTEMPTS) attachment.log.warn(NOT_LOADED)
   }
 
-  attachment.beforeCheckout = () => {
+  attachment.beforeCheckout = async () => {
+    if (systemClock.now() < retryAt) return
+
     loading ??= load().finally(() => {
       loading = undefined
     })
-    return loading
+    if (attempts < AWAITED_ATTEMPTS) await loading
   }
 }
 
