@@ -11,7 +11,7 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from http.cookies import Morsel
 from urllib.parse import parse_qsl
 
-from django.db import Error, InterfaceError, NotSupportedError, OperationalError, ProgrammingError, connection, connections
+from django.db import Error, InterfaceError, OperationalError, ProgrammingError, connection, connections, transaction
 from django.db.backends.postgresql.base import DatabaseWrapper
 from django.utils.cache import patch_cache_control
 
@@ -46,8 +46,9 @@ IDLE, IN_TRANSACTION = 0, 2  # PQTRANS_IDLE and PQTRANS_INTRANS of libpq.
 WRITE = re.compile(r"(?i)\b(insert|update|delete|merge|truncate|call)\b")
 POOLER_CHECK_SECONDS = 5
 POOLER_CHECK_ROUNDS = 3
-MIXED_TOKENS = ("A pooler in front of Tidemark's proxy gives one client's tidemark.token to another. Set pool_mode = session, or "
-                "track_extra_parameters = IntervalStyle, tidemark.token (PgBouncer 1.22), and then restart the application")
+MIXED_TOKENS = ("A pooler gives one client's tidemark.token to another, so the primary serves the reads of all requests. To use replicas "
+                "through Tidemark's proxy, set pool_mode = session, or track_extra_parameters = IntervalStyle, tidemark.token "
+                "(PgBouncer 1.22), and then restart the application")
 
 issued = {}
 issued_lock = threading.Lock()
@@ -60,6 +61,8 @@ def late_until(token):
     return int.from_bytes(base64.urlsafe_b64decode(token + "==")[-22:-16], "big") if len(token) % 4 != 1 else 0
 
 def set_tokens(tokens, latest=False):
+    if pooler_check.has_failed:
+        tokens, latest = ["none"], True
     with connection.cursor() as cursor:
         cursor.execute("SET tidemark.token = %s", [",".join(["latest", *tokens] if latest else tokens)])
 
@@ -72,8 +75,21 @@ def show_token(cursor):
     token = cursor.fetchone()[0]
     return token if TOKEN.fullmatch(token) else "none"  # Plain PostgreSQL repeats the SET.
 
+def own_token(cursor):
+    return "none" if pooler_check.has_failed else show_token(cursor)
+
 def current_token():
     with connection.cursor() as cursor:
+        return own_token(cursor)
+
+def uncertain_token():
+    """Only the proxy can sign a token which says that the client may have written."""
+    if not pooler_check.has_failed:
+        set_tokens(["none", current_token(), LOST])
+        return current_token()
+
+    with transaction.atomic(), connection.cursor() as cursor:  # The pooler keeps a transaction on one connection.
+        cursor.execute(f"SET tidemark.token = 'latest,{LOST}'")
         return show_token(cursor)
 
 def read_latest(latest):
@@ -198,21 +214,22 @@ class PoolerCheck:
     Process ids would only show that there is a pooler, which is safe in session mode. So a second client sets another token,
     and the first must still have its own. In transaction mode, the second gets the connection that the first has just left, or
     the first moves on to another. Both tokens have "latest", so they harm no client that inherits them.
+
+    If the check fails, that holds for every token which this process sets. A request that may write then gets an uncertain token.
     """
 
     def __init__(self):
         self.has_passed = False
         self.has_failed = False
 
-    def require_own_connection(self, db):
+    def run(self, db):
         # A transaction keeps its connection in any mode, so it proves nothing.
         if not (self.has_passed or self.has_failed) and db.connection.info.transaction_status == IDLE:
             if self.mixes_tokens(db):
                 self.has_failed = True
+                logging.getLogger("tidemark").warning(MIXED_TOKENS)
             else:
                 self.has_passed = True
-        if self.has_failed:
-            raise NotSupportedError(MIXED_TOKENS)
 
     def mixes_tokens(self, db):
         try:
@@ -364,7 +381,7 @@ class RequestTokens:
 
     def give(self):
         self.leave()
-        pooler_check.require_own_connection(self.db)
+        pooler_check.run(self.db)
         self.driver = self.db.connection
         self.lacks_latest = False
         try:
@@ -385,7 +402,7 @@ class RequestTokens:
         self.is_lost = True
         try:
             with self.db.wrap_database_errors, driver.cursor() as cursor:
-                self.token = show_token(cursor)
+                self.token = own_token(cursor)
                 self.is_lost = False
                 cursor.execute("SET tidemark.token = ''")
         except Error:
@@ -404,11 +421,10 @@ class RequestTokens:
             self.db.close()
 
         used_others = self.latest and other_connections.last_use is not self.other_use
-        if self.is_lost or self.wrote_by_alias or used_others:
-            # Only the proxy can sign a token which says that the client may have written.
+        wrote_unseen = self.latest and self.token is not None and pooler_check.has_failed
+        if self.is_lost or self.wrote_by_alias or used_others or wrote_unseen:
             try:
-                set_tokens(["none", current_token(), LOST])
-                self.token = current_token()
+                self.token = uncertain_token()
             except (InterfaceError, OperationalError) as error:
                 logging.getLogger("tidemark").warning("The response's token may lack the request's writes: %s", error)
         return self.token

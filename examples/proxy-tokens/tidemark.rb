@@ -124,28 +124,25 @@ class TidemarkTokens
     end
   end
 
-  class MixedTokensError < StandardError
-    def message
-      "A pooler in front of Tidemark's proxy gives one client's tidemark.token to another. Set pool_mode = session, or " \
-        'track_extra_parameters = IntervalStyle, tidemark.token (PgBouncer 1.22), and then restart the application'
-    end
-  end
-
   # Finds out, once per process, whether a pooler mixes up the tokens of its clients.
   #
   # Process ids would only show that there is a pooler, which is safe in session mode. So a second client sets another token,
   # and the first must still have its own. In transaction mode, the second gets the connection that the first has just left, or
   # the first moves on to another. Both tokens have "latest", so they harm no client that inherits them.
+  #
+  # If the check fails, that holds for every token which this process sets. A request that may write then gets an uncertain token.
   module PoolerCheck
     POOLER_CHECK_SECONDS = 5
     ROUNDS = 3
     OWN_TOKEN = "SET tidemark.token = 'latest,none'"
+    MIXED_TOKENS = "A pooler gives one client's tidemark.token to another, so the primary serves the reads of all requests. To use replicas " \
+                   "through Tidemark's proxy, set pool_mode = session, or track_extra_parameters = IntervalStyle, tidemark.token " \
+                   '(PgBouncer 1.22), and then restart the application'
 
     class << self
-      def require_own_connection(db)
-        check(db) unless @has_passed || @has_failed
-        raise MixedTokensError if @has_failed
-      end
+      def run(db) = @has_passed || @has_failed || check(db)
+
+      def failed? = @has_failed
 
       private
 
@@ -155,6 +152,7 @@ class TidemarkTokens
         return unless db.tidemark_driver.transaction_status == PG::PQTRANS_IDLE
 
         mixes_tokens?(db) ? @has_failed = true : @has_passed = true
+        Rails.logger.warn("Tidemark: #{MIXED_TOKENS}") if @has_failed
       end
 
       def mixes_tokens?(db)
@@ -260,7 +258,7 @@ class TidemarkTokens
 
       leave(@db)
       pause do
-        PoolerCheck.require_own_connection(db)
+        PoolerCheck.run(db)
         @token ? set(db, ['none', @token, *(LOST if @is_lost)]) : set_first(db)
       end
       @db = db
@@ -309,7 +307,7 @@ class TidemarkTokens
       @is_paused = was_paused
     end
 
-    def set(db, tokens) = db.execute("SET tidemark.token = #{db.quote([*('latest' if @latest), *tokens].join(','))}")
+    def set(db, tokens) = TidemarkTokens.set_tokens(db, [*('latest' if @latest), *tokens])
 
     def set_first(db)
       set(db, @needs)
@@ -317,6 +315,8 @@ class TidemarkTokens
     end
 
     def show
+      return 'none' if PoolerCheck.failed?
+
       @driver.async_exec('SHOW tidemark.token').getvalue(0, 0)[TOKEN] || 'none'
     rescue PG::UndefinedObject
       'none'
@@ -331,7 +331,8 @@ class TidemarkTokens
         raise error if was_open
       end
       used_others = @latest && !@other_use.equal?(self.class.last_other_use)
-      recover if @is_lost || @wrote_elsewhere || used_others
+      wrote_unseen = @latest && @token && PoolerCheck.failed?
+      recover if @is_lost || @wrote_elsewhere || used_others || wrote_unseen
       @token
     end
 
@@ -339,11 +340,23 @@ class TidemarkTokens
     def recover
       @pool.with_connection do |db|
         db.verify!
-        set(db, ['none', TidemarkTokens.current_token(db), LOST])
-        @token = TidemarkTokens.current_token(db)
+        @token = PoolerCheck.failed? ? uncertain_behind_pooler(db) : uncertain(db)
       end
     rescue ActiveRecord::ActiveRecordError, PG::Error => e
       Rails.logger.warn("Tidemark: the response's token may lack the request's writes: #{e.message}")
+    end
+
+    def uncertain(db)
+      set(db, ['none', TidemarkTokens.current_token(db), LOST])
+      TidemarkTokens.current_token(db)
+    end
+
+    # The pooler keeps a transaction on one connection.
+    def uncertain_behind_pooler(db)
+      db.transaction do
+        db.execute("SET tidemark.token = 'latest,#{LOST}'")
+        db.execute('SHOW tidemark.token').getvalue(0, 0)[TOKEN] || 'none'
+      end
     end
   end
 
@@ -405,8 +418,14 @@ class TidemarkTokens
     end
   end
 
+  def self.set_tokens(db, tokens)
+    db.execute(PoolerCheck.failed? ? PoolerCheck::OWN_TOKEN : "SET tidemark.token = #{db.quote(tokens.join(','))}")
+  end
+
   # Plain PostgreSQL repeats the SET, or does not know the name on a new connection.
   def self.current_token(db)
+    return 'none' if PoolerCheck.failed?
+
     db.execute('SHOW tidemark.token').getvalue(0, 0)[TOKEN] || 'none'
   rescue ActiveRecord::StatementInvalid => e
     e.cause.is_a?(PG::UndefinedObject) ? 'none' : raise
@@ -418,8 +437,7 @@ class TidemarkTokens
     return if request && request.before.nil?
 
     ActiveRecord::Base.connection_pool.with_connection do |db|
-      tokens = [latest ? 'latest' : 'none', current_token(db)]
-      db.execute("SET tidemark.token = #{db.quote(tokens.join(','))}")
+      set_tokens(db, [latest ? 'latest' : 'none', current_token(db)])
       db.clear_query_cache
     end
   end

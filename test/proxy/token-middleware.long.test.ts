@@ -469,22 +469,46 @@ for (const framework of FRAMEWORKS) {
       expect([page.status, ...tokensOf(page)]).toEqual([200])
     })
 
-    async function appBehindPgBouncer(settings: Settings, checkSeconds?: number): Promise<string> {
-      const bouncer = await startPgBouncer(proxies[0]!.url, { settings })
+    async function appBehindPgBouncer(settings: Settings, checkSeconds?: number, url = proxies[0]!.url): Promise<string> {
+      const bouncer = await startPgBouncer(url, { settings })
       onTestFinished(() => bouncer.close())
       return startApp(framework, bouncer.url, checkSeconds)
     }
 
-    test('behind PgBouncer in transaction mode, a request fails before it writes', async ({ skip }) => {
-      await appsOr(skip)
+    test('behind PgBouncer in transaction mode, the primary serves, and other processes learn of writes', async ({ skip }) => {
+      const [other] = await appsOr(skip)
       skip(pgBouncerMissing !== undefined, pgBouncerMissing)
       const app = await appBehindPgBouncer({})
+      await pauseReplica()
+
       for (const steps of ['transaction', 'raw_transaction']) {
-        expect(await statusOf(`${app}/steps/${++lastId}?do=${steps}`, { method: 'POST' })).toBe(500)
-        expect(await cluster.query('primary', `select from notes where id = ${lastId}`)).toEqual([])
+        const [browser, id] = [new Browser(), ++lastId]
+        browser.keep((await fetch(`${app}/steps/${id}?do=${steps}`, { method: 'POST' })).headers)
+        expect(await new Browser().read(app, id)).toBe('found on the primary')
+        expect(await browser.read(other, id)).toBe('found on the primary')
       }
-      expect(await statusOf(`${app}/probe`)).toBe(200)
+
+      const page = await fetch(`${app}/steps/0?do=read`)
+      expect([page.status, ...tokensOf(page)]).toEqual([200])
     })
+
+    test('it keeps working if PgBouncer in transaction mode leads directly to the primary', async ({ skip }) => {
+      await appsOr(skip)
+      skip(pgBouncerMissing !== undefined, pgBouncerMissing)
+      const app = await appBehindPgBouncer({}, undefined, cluster.url('primary'))
+
+      const response = await fetch(`${app}/steps/${++lastId}?do=transaction`, { method: 'POST' })
+      expect([response.status, ...tokensOf(response)]).toEqual([200])
+      expect(await statusOf(`${app}/notes/${lastId}?says=X-Page`)).toBe(200)
+    })
+
+    if (pgBouncerTracksParameters()) {
+      test('behind PgBouncer in transaction mode with tracking, tokens work', async ({ skip }) => {
+        await appsOr(skip)
+        const app = await appBehindPgBouncer({ track_extra_parameters: 'IntervalStyle, tidemark.token' })
+        await expectOwnWrite(app, 'transaction', { method: 'POST' })
+      })
+    }
 
     test('behind PgBouncer in session mode, tokens work', async ({ skip }) => {
       await appsOr(skip)
