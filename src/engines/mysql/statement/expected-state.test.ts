@@ -28,3 +28,12 @@ test.each([
 ])('%s expects nothing', text => {
   expect(expectedBy(text)).toBeUndefined()
 })
+
+test.each([
+  ['CALL price_of(7, @price)', ['@price']],
+  ['SET @a = NULL, @b = 1', ['@b']],
+  ['SET @author = 1; UPDATE notes SET title = NULL; SET @author = NULL', undefined],
+  ['CREATE TRIGGER audit BEFORE UPDATE ON notes FOR EACH ROW SET NEW.author = @author', undefined],
+])('%s leaves a value in %j', (text, names) => {
+  expect(new Classifier().classify(text).statement.assigns).toEqual(names)
+})

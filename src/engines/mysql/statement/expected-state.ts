@@ -1,4 +1,5 @@
 /** Finds the state that a statement expects earlier statements to have left on its connection. */
+import { DEFINITIONS } from './builtins.js'
 import type { Token } from './tokenize.js'
 
 const QUERIES = new Set(['select', 'with', '(', 'insert', 'replace', 'update', 'delete', 'do'])
@@ -6,6 +7,7 @@ const QUERIES = new Set(['select', 'with', '(', 'insert', 'replace', 'update', '
 const ASSIGNING = new Set(['set', 'call'])
 const DIAGNOSTICS = /^(show (warnings|errors|count)|get (current )?diagnostics)\b/
 const OF_LAST_STATEMENT = /^(last_insert_id|found_rows|row_count)$/
+const SETS_NULL = /^:?= null(?: ,)?$/
 const SYSTEM_VARIABLE = /^@@(session\.|local\.)?(identity|last_insert_id|warning_count|error_count)$/
 
 /** Such a name needs no quotes. */
@@ -31,13 +33,20 @@ export function expectedState(tokens: readonly Token[]): string[] | undefined {
   return names.size === 0 ? undefined : [...names]
 }
 
-/** The variables that the statements may assign. `undefined`: there are none. */
+/** The variables that the statements may leave with a value. `undefined`: there are none. */
 export function assignedVariables(statements: readonly (readonly Token[])[]): string[] | undefined {
-  const names = statements.flatMap(tokens => {
+  const names = new Set<string>()
+  for (const tokens of statements) {
+    // A definition, such as a trigger's, only names its variables.
+    if (DEFINITIONS.has(tokens[0]!)) continue
+
     const onlyRead = QUERIES.has(tokens[0]!) ? unassignedVariables(tokens) : []
-    return tokens.filter(token => USER_VARIABLE.test(token) && !onlyRead.includes(token))
-  })
-  return names.length === 0 ? undefined : names
+    for (const [at, token] of tokens.entries()) {
+      if (tokens[0] === 'set' && SETS_NULL.test(tokens.slice(at + 1, at + 4).join(' '))) names.delete(token)
+      else if (USER_VARIABLE.test(token) && !onlyRead.includes(token)) names.add(token)
+    }
+  }
+  return names.size === 0 ? undefined : [...names]
 }
 
 function builtInStateAt(tokens: readonly Token[], at: number): string | undefined {
