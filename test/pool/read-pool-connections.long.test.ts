@@ -188,6 +188,43 @@ describeEachEngine(
         await expect(onClient(db, [copy, 'DELETE FROM notes'])).rejects.toThrow(READ_ONLY)
         await expect(onClient(db, ['CREATE TEMPORARY TABLE purged SELECT purge_notes() AS n'])).rejects.toThrow(READ_ONLY)
       })
+
+      const COPY = 'CREATE TEMPORARY TABLE `copied` SELECT node FROM here'
+
+      test.for(['BEGIN', 'SET autocommit = 0'])(
+        'after %s, a transaction may use temporary tables, and no others',
+        async begin => {
+          const { db } = await open()
+          const filled = [begin, 'DROP TEMPORARY TABLE IF EXISTS copied', COPY, 'SELECT * FROM copied']
+          const changed = [...filled, "UPDATE copied SET node = 'a'", "INSERT INTO copied (node) VALUES ('b')"]
+          const shadow = ['CREATE TEMPORARY TABLE notes (id int)', 'DELETE FROM notes', 'DROP TEMPORARY TABLE notes']
+
+          expect(await onClient(db, [...changed, 'SELECT node FROM copied'])).toEqual([{ node: 'a' }, { node: 'b' }])
+          expect(await onClient(db, [...changed, 'ROLLBACK', 'SELECT node FROM copied'])).toEqual([])
+          await onClient(db, [...changed, ...shadow, 'DROP TEMPORARY TABLE copied', 'COMMIT'])
+
+          const writes = ['DELETE FROM notes', 'SELECT purge_notes()', 'INSERT INTO copied SELECT purge_notes()']
+          for (const write of [...writes, 'UPDATE copied, notes SET id = 0', 'SELECT * FROM notes FOR UPDATE']) {
+            await expect(onClient(db, [...filled, ...shadow, write])).rejects.toThrow(READ_ONLY)
+            await expect(onClient(db, [...filled, 'COMMIT', 'BEGIN', write])).rejects.toThrow(READ_ONLY)
+          }
+        },
+      )
+
+      test('a temporary table costs a transaction neither its isolation level nor its snapshot', async () => {
+        const { db } = await open()
+        const count = 'SELECT COUNT(*) AS n FROM notes'
+        const client = await driver.checkOut(db.replica.pool)
+        onTestFinished(() => client.release())
+
+        for (const text of ['SET TRANSACTION ISOLATION LEVEL READ COMMITTED', 'BEGIN', COPY]) await client.query(text)
+        const before = await client.query(count)
+        await driver.query(db.primary.pool, insert())
+        expect(await client.query(count)).not.toEqual(before)
+
+        await expect(onClient(db, ['BEGIN', count, COPY])).rejects.toThrow('Create the first table before any read')
+        await expect(onClient(db, ['START TRANSACTION READ ONLY', COPY])).rejects.toThrow(READ_ONLY)
+      })
     } else {
       test.skipIf(pgBouncerMissing).for(['transaction', 'session'])(
         "behind a pooler in %s mode, a read that moves keeps its role and cannot write, and the writer's sessions get neither",
@@ -209,8 +246,8 @@ describeEachEngine(
       describe.skipIf(pgBouncerMissing)('behind a pooler', () => {
         const WHO = 'SELECT current_user::text AS who'
 
-        async function openPooled(hook: string): Promise<Tidemark> {
-          const pooler = await startPgBouncer(servers.cluster.url('primary'))
+        async function openPooled(hook: string, mode = 'transaction'): Promise<Tidemark> {
+          const pooler = await startPgBouncer(servers.cluster.url('primary'), { settings: { pool_mode: mode } })
           onTestFinished(() => pooler.close())
           const { db } = await open({ primary: pooler.url, replicas: undefined })
           setUp(db.replica.pool, hook)
@@ -252,6 +289,30 @@ describeEachEngine(
           await expect(inTurn(db, 'BEGIN', purge)).rejects.toThrow('as a query of its own')
           await expect(read(db, `BEGIN; ${purge}`)).rejects.toThrow('as a query of its own')
           expect(await driver.query(db.primary.pool, 'SELECT id FROM notes')).not.toEqual([])
+        })
+
+        test("a hook's session user and isolation level apply, unless a transaction chooses another level", async () => {
+          const level = 'SET SESSION CHARACTERISTICS AS TRANSACTION ISOLATION LEVEL REPEATABLE READ'
+          const db = await openPooled(`SET SESSION AUTHORIZATION leaver; SET ROLE reader; ${level}`)
+          const state = `${WHO}, session_user::text AS login, current_setting('transaction_isolation') AS level`
+          const ofHook = { who: 'reader', login: 'leaver', level: 'repeatable read' }
+          const chosen = 'BEGIN ISOLATION LEVEL READ COMMITTED'
+
+          for (const send of waysOf(db)) expect(await send(state)).toEqual([ofHook])
+          for (const texts of [[chosen], [chosen, 'COMMIT AND CHAIN'], [`${chosen}; SELECT 1`]]) {
+            expect(await inTurn(db, ...texts, state)).toMatchObject({ rows: [{ ...ofHook, level: 'read committed' }] })
+          }
+          expect(await driver.query(db.primary.pool, state)).toMatchObject([
+            { login: servers.login().user, level: 'read committed' },
+          ])
+        })
+
+        test('in session mode, a hook may create a temporary table', async () => {
+          const db = await openPooled('CREATE TEMPORARY TABLE own AS SELECT 1 AS n', 'session')
+          for (const send of waysOf(db)) {
+            expect(await send('SELECT n FROM own')).toEqual([{ n: 1 }])
+            await expect(send('SELECT purge_notes()')).rejects.toThrow(READ_ONLY)
+          }
         })
 
         test('a hook is refused if it may end a transaction in a text that cannot be parsed', async () => {

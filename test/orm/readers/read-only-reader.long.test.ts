@@ -181,6 +181,41 @@ describeRule('a read-only reader with replication', { schema: engine => [PURGE[e
       },
     )
 
+    describe.each(kind === 'PgBouncer' && !leaksItself ? ['a transaction'] : [])('a statement that cannot run in %s', () => {
+      const newIndex = () => `CREATE INDEX CONCURRENTLY notes_${newId()} ON notes (id)`
+
+      async function readerWith(...hook: string[]) {
+        const { reader } = await attached({ onConnection: inTurn(...hook) }, { guarantee: 'latest' })
+        return (sql: string) => reader.query(sql)
+      }
+
+      test("runs without the hook's settings", async () => {
+        const send = await readerWith(
+          "SET app.tenant = 'a'",
+          'SET statement_timeout = 600000',
+          'SET search_path = "$user", public',
+        )
+        for (const sql of ['VACUUM notes', newIndex()]) await send(sql)
+      })
+
+      test('is refused if it is a procedure that commits, and other errors reach the caller too', async () => {
+        const send = await readerWith("SET app.tenant = 'a'")
+        await expect(send('DO $$ BEGIN COMMIT; END $$')).rejects.toThrow("without the reader's settings")
+        for (let i = 0; i < 50; i++) await expect(send('INSERT INTO notes VALUES (1 / 0)')).rejects.toThrow('division by zero')
+      })
+
+      test("is refused if it would define something without the hook's role", async () => {
+        const send = await readerWith('SET ROLE pg_monitor')
+        await send('VACUUM notes')
+        await expect(send(newIndex())).rejects.toThrow("without the reader's role")
+      })
+
+      test('is refused if it would find a table of another schema, or lose read-only mode', async () => {
+        await expect((await readerWith('SET search_path = other'))('VACUUM notes')).rejects.toThrow('search_path')
+        await expect((await readerWith(SET_READ_ONLY.postgres))(newIndex())).rejects.toThrow(READ_ONLY)
+      })
+    })
+
     test.each(engine === 'postgres' ? ['SELECT pg_is_in_recovery()'] : [])(
       'it writes if a transaction of its hook sets read-only mode only where %s',
       async condition => {

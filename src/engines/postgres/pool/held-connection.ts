@@ -7,7 +7,7 @@ import type { Transaction } from '../../../core/transaction/transaction.js'
 import type { StepAnswer, StepOutcome, StepPlan, TransactionLink } from '../../../core/transaction/transaction-steps.js'
 import { type ClientStatement, type Effect, SqlHeldConnection, type StatementResult } from '../../sql/pool/held-connection.js'
 import type { Lease } from '../connections/application/lease.js'
-import { beginWithSettings } from '../connections/application/transaction-settings.js'
+import { beginWithSettings, settingsOf } from '../connections/application/transaction-settings.js'
 import type { PooledRow } from '../connections/identify/pooler.js'
 import { settleOnFailure } from '../driver/cursor-failure.js'
 import { hasAllAnswers, isDestroyed, isPipelined, type QueryInput, send, sendAndWait } from '../driver/driver.js'
@@ -287,7 +287,8 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
         { input, values, timeoutMs: timer?.timeoutMs, statement: classified.statement, fetches, settings, onAnswer },
         reply => {
           // The error of a request with several statements is told a moment later, perhaps after the server's last message.
-          const isSettled = fetches !== 'nothing' || (settings !== undefined && hasAllAnswers(lease.connection))
+          const hasSettings = settings !== undefined || settingsOf(lease.connection).length > 0
+          const isSettled = fetches !== 'nothing' || (hasSettings && hasAllAnswers(lease.connection))
           if (!isSettled && reply.error !== undefined) whenSettled(lease.connection, reply.error, () => end(reply))
           else end(reply)
         },

@@ -21,6 +21,7 @@ import { type CheckRow, identityOf, observationOf, type PositionRow } from '../s
 import { boundIn } from '../server/read-bound.js'
 import type { Statement } from '../statement/index.js'
 import { sendCheckedBegin } from './checked-begin.js'
+import { needsOwnTransaction, refusalWithoutSettings } from './outside-transaction.js'
 import { sendAndIdentify, shortQueriesOf } from './short-answer.js'
 import { hidePrefix, withPrefix } from './text-prefix.js'
 
@@ -41,10 +42,21 @@ export function sendStatement(lease: Lease, sendable: Sendable, done: Done): voi
     return
   }
 
-  const own = settingsToApply(lease.connection, statement)
+  const own = settingsToApply(lease.connection, statement, sendable.isGuarded === true || sendable.fetches === 'fence')
   if (own === undefined) sendByPlan(lease, sendable, done)
   else if (statement.isMulti && statement.transactionAfter === 'open') sendBehindSettings(lease, sendable, own, done)
-  else sendByPlan(lease, withConnectionSettings(sendable, own), done)
+  else sendWithSettings(lease, sendable, own, done)
+}
+
+function sendWithSettings(lease: Lease, sendable: Sendable, own: readonly string[], done: Done): void {
+  const { statement } = sendable
+  sendByPlan(lease, withConnectionSettings(sendable, own), reply => {
+    if (!needsOwnTransaction(statement, reply.error)) return done(reply)
+
+    void refusalWithoutSettings(lease.connection, statement, reply.error).then(error =>
+      error === undefined ? sendByPlan(lease, sendable, done) : done(Object.assign(reply, { error })),
+    )
+  })
 }
 
 /** The statements of one text share a transaction, and a BEGIN among them takes it over, with the settings made so far. */

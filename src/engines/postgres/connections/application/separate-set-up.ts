@@ -8,8 +8,11 @@
  * the writer read-only, or give it their role. So they run in a transaction that is rolled back, and the settings that the
  * server reports at its end are applied to each later transaction.
  *
- * **A pool that may write** also sends statements that cannot share a transaction with settings, such as VACUUM. So it gets as
- * few as possible: none in session mode, where its hooks run as usual, and none for what an ORM sets on every connection.
+ * **In session mode** the hooks could run as usual. That verdict is no proof, so the read pool relies on it only if its hooks
+ * create temporary objects, which the rollback would remove.
+ *
+ * **A pool that may write** also sends statements that cannot share a transaction with settings (`send/outside-transaction.ts`).
+ * So it gets as few as possible: none in session mode, and none for what an ORM sets on every connection.
  */
 import type pg from 'pg'
 import { ConfigurationError } from '../../../../core/support/errors.js'
@@ -33,12 +36,19 @@ const READ_ONLY_DEFAULT = 'default_transaction_read_only'
 /** Sequelize sets these. A pooler keeps the first two with its client, and the last changes no result. */
 const MAY_LAST: ReadonlySet<string> = new Set(['TimeZone', 'standard_conforming_strings', 'client_min_messages'])
 
-/** `pg_settings` lists neither custom settings nor the role. The role comes last, since it may not make the other settings. */
+/**
+ * `pg_settings` lists neither custom settings, the session user nor the role. The last two come last, since they may not make the
+ * other settings. The statistics still show the user of the login.
+ */
 const CHANGED_SETTINGS = `SELECT name, pg_catalog.current_setting(name, true) AS setting FROM (
   SELECT name, 1 AS place FROM pg_catalog.pg_settings WHERE source OPERATOR(pg_catalog.=) 'session'
-    AND name OPERATOR(pg_catalog.!~) '^(application_name|client_encoding|transaction_read_only|(default_)?transaction_(isolation|deferrable))$'
+    AND name OPERATOR(pg_catalog.!~) '^(application_name|client_encoding|transaction_(read_only|isolation|deferrable)|default_transaction_deferrable)$'
   UNION SELECT pg_catalog.unnest($1::pg_catalog.text[]), 1
-  UNION SELECT 'role', 2 WHERE pg_catalog.current_setting('role') OPERATOR(pg_catalog.<>) 'none') AS names ORDER BY place`
+  UNION SELECT 'session_authorization', 2 FROM pg_catalog.pg_stat_get_activity(pg_catalog.pg_backend_pid())
+    WHERE pg_catalog.pg_get_userbyid(usesysid) OPERATOR(pg_catalog.<>) SESSION_USER
+  UNION SELECT 'role', 3 WHERE pg_catalog.current_setting('role') OPERATOR(pg_catalog.<>) 'none') AS names ORDER BY place`
+
+const HAS_TEMPORARY = 'SELECT 1 WHERE pg_catalog.pg_my_temp_schema() OPERATOR(pg_catalog.<>) 0'
 
 const NOT_CONTAINED =
   "behind a pooler, a reader's connection hook could change the writer's sessions, because Tidemark cannot parse a text of it that may end a transaction. Give the reader a database user of its own, or let its hooks send only SET statements"
@@ -50,6 +60,7 @@ export class SeparateSetUp {
   readonly #isPooled = new WeakMap<Connection, boolean>()
   readonly #trials = new WeakMap<Connection, HookTrial>()
   #mode: Promise<PoolMode> | undefined
+  #hasTemporary = false
 
   constructor(context: SeparateSetUpContext) {
     this.#context = context
@@ -78,6 +89,13 @@ export class SeparateSetUp {
     trial.stop()
     if (trial.hasLostStatements) throw new ConfigurationError(NOT_CONTAINED)
 
+    if ((await this.#mode) === 'session' && (await sendAndWait(connection, HAS_TEMPORARY)).rowCount === 1) {
+      this.#hasTemporary = true
+      this.isContained = false
+      await sendAndWait(connection, 'COMMIT')
+      return
+    }
+
     const { rows } = await sendAndWait(connection, { text: CHANGED_SETTINGS, values: [[...trial.customNames]], types: OWN_TYPES })
     await sendAndWait(connection, 'ROLLBACK')
 
@@ -90,11 +108,10 @@ export class SeparateSetUp {
   async #mustContain(connection: Connection): Promise<boolean> {
     const { isReadOnly, sharesUser, probeMode } = this.#context
     if (!sharesUser || !(await this.#leadsThroughPooler(connection))) return false
-    if (isReadOnly) return true
 
     // Containing the hooks is safe in either mode.
     this.#mode ??= probeMode(connection).catch(() => 'transaction')
-    return (await this.#mode) === 'transaction'
+    return (await this.#mode) === 'transaction' || (isReadOnly && !this.#hasTemporary)
   }
 
   /** A pooler makes up the process id that it gives at the login. */
