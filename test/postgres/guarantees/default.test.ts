@@ -1,12 +1,13 @@
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
+import type pg from 'pg'
 import { afterAll, afterEach, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { type TidemarkConfig, tidemark } from '../../../src/engines/postgres/index.js'
 import { readYourWrites } from '../../../src/http/node.js'
-import { fastest } from '../../../src/index.js'
+import { fastest, primary, replica, wait } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { SECRET } from '../../support/database.js'
+import { SECRET, until } from '../../support/database.js'
 import { PATIENCE_MS } from '../../support/patience.js'
 
 let cluster: Cluster
@@ -31,6 +32,18 @@ test('the default is latest, and needs no secret in production', async () => {
   const { db, log } = await open({})
 
   expect([db.session().guarantee, log]).toEqual(['latest', []])
+})
+
+test('a health check without a session asks the primary, unless it names a replica', async () => {
+  const { db } = await open({ ladder: [replica(), wait({ budgetMs: PATIENCE_MS }), primary()], guarantee: 'latest' })
+  const CHECK = 'SELECT pg_is_in_recovery() AS standby'
+  const isStandby = async (result: Promise<pg.QueryResult>): Promise<boolean> => (await result).rows[0].standby
+  await until(() => isStandby(db.pool.query(`/* tidemark: replica */ ${CHECK}`)), 'the replica serves')
+
+  const client = await db.pool.connect()
+  onTestFinished(() => client.release())
+  expect([await isStandby(db.pool.query(CHECK)), await isStandby(client.query(CHECK))]).toEqual([false, false])
+  expect(await isStandby(db.replica.pool.query(CHECK))).toBe(true)
 })
 
 test.each<[string, Partial<TidemarkConfig>, string]>([

@@ -30,6 +30,7 @@ import type { Input, NodeOf, SqlTypes, Values } from '../statement/sql-types.js'
 import { BeginDeferral } from './begin-deferral.js'
 import { DryRunRefusals } from './dry-run-refusals.js'
 import { FrequentWrites } from './frequent-writes.js'
+import { isHealthCheck } from './health-check.js'
 import { answerLagCheck } from './lag-check.js'
 import { loneStateRefusal, type StateFacts } from './lone-state.js'
 import { countIfMoved } from './moved-reads.js'
@@ -291,6 +292,7 @@ export abstract class SqlStatements<T extends SqlTypes> {
     const needsPrimary = on !== undefined || scope === 'primary' || options.side === 'primary'
     const isRead = classified.standby && !needsPrimary && !this.opening.isPending
     if (!isRead) return this.#onPrimary(scope, statement)
+    if (isHealthCheck(classified.statement, options, scope)) return this.#onPrimary(scope, statement, undefined, 'primary-only')
     // It might write after all, and would do so in each region.
     const elsewhere = classified.forced ? undefined : regionsFor(scope, options, this.executor.context.regions)
     if (elsewhere === undefined) return this.#read(scope, statement)
