@@ -46,6 +46,17 @@ test('a health check without a session asks the primary, unless it names a repli
   expect(await isStandby(db.replica.pool.query(CHECK))).toBe(true)
 })
 
+test.each([1, 2])('with %i servers, a lone SET is accepted only if connections have that value anyway', async servers => {
+  const { db } = await open({ nodes: cluster.urls.slice(0, servers), pool: { options: '-c TimeZone=Europe/Oslo' } })
+  await db.pool.query('DELETE FROM orders')
+
+  for (const text of ["SET TIME ZONE 'Europe/Oslo'", "set session timezone to 'europe/oslo';"]) await db.pool.query(text)
+
+  for (const text of ["SET TIME ZONE 'UTC'", "SET TIME ZONE 'Europe/Oslo'; SET ROLE postgres"]) {
+    await expect(db.pool.query(text)).rejects.toMatchObject({ code: 'TIDEMARK_CONFIGURATION' })
+  }
+})
+
 test.each<[string, Partial<TidemarkConfig>, string]>([
   ['a preset', { preset: 'fastest' }, 'read-your-writes'],
   ['a ladder', { ladder: [fastest()] }, 'read-your-writes'],

@@ -1,0 +1,17 @@
+import type { Cluster } from '../../../core/cluster/cluster.js'
+import { ConnectionView } from '../server/connection-view.js'
+
+const ONE_SET = /^\s*set\s+(?:session\s+)?(?:time\s+zone\s+|(\w+)(?:\s*=\s*|\s+to\s+))(?:'([^'\\]*)'|(\w+))[\s;]*$/i
+
+/**
+ * Whether the text only sets what the application's connections to the primary have anyway, as `SET TIME ZONE 'UTC'` often
+ * does. Their reset then loses nothing. False until one of them has been opened, because its hooks may change the value.
+ */
+export function repeatsSetting(text: string, { primary }: Cluster): boolean {
+  const match = ONE_SET.exec(text)
+  const view = primary?.views.application
+  if (match === null || !(view instanceof ConnectionView)) return false
+
+  const [, name = 'timezone', quoted, word = ''] = match
+  return view.hasSetting(name.toLowerCase(), quoted ?? word)
+}
