@@ -167,7 +167,7 @@ export class Connector {
   /** Whether the server takes new connections. One that shuts down refuses them before it ends the old ones. */
   isUp(node: Node): Promise<boolean> {
     const own = this.#database.executor.context.nodes.get(node)?.own
-    const check = async () => own?.query('select', this.timeoutMs).then(Boolean, () => false) ?? false
+    const check = async () => own?.queries.query('select', this.timeoutMs).then(Boolean, () => false) ?? false
     if (!this.#checking.has(node))
       this.#checking.set(
         node,

@@ -60,7 +60,7 @@ export class Secrets {
     try {
       return await this.#connection().query(query, this.#timeoutMs)
     } catch (error) {
-      const client = LOGIN_REFUSED.has(codeOf(error)) ? await this.#primary?.own.monitorClient() : undefined
+      const client = LOGIN_REFUSED.has(codeOf(error)) ? await this.#primary?.own.queries.monitorClient() : undefined
       if (client === undefined) throw error
       // The next poll's deadline bounds this query, too.
       return (await client.query(query)).rows

@@ -32,7 +32,7 @@ export async function checkRegions(database: Database<Lease, PostgresNodeSpec, P
   const { cluster, nodes } = database
   const primary = nodes.find(({ node }) => node === cluster.primary)
   const query = async <R extends object>(sql: string): Promise<R[]> =>
-    (await primary?.query<R>(sql, CHECK_TIMEOUT_MS).catch(() => undefined)) ?? []
+    (await primary?.queries.query<R>(sql, CHECK_TIMEOUT_MS).catch(() => undefined)) ?? []
   const [rights] = await query<Rights>(RIGHTS)
   if (rights === undefined) return
 

@@ -16,7 +16,7 @@ export async function compareQuorums(database: Database<Lease, PostgresNodeSpec,
   try {
     const { nodes, cluster } = database
     const primary = nodes.find(({ node }) => node === cluster.primary)
-    const [row] = (await primary?.query('SHOW synchronous_standby_names', COMPARE_TIMEOUT_MS)) ?? []
+    const [row] = (await primary?.queries.query('SHOW synchronous_standby_names', COMPARE_TIMEOUT_MS)) ?? []
     const names = String(row?.synchronous_standby_names ?? '')
     const waitsFor = standbysWaitedFor(names) + 1
     if (waitsFor === needed) return

@@ -1,0 +1,107 @@
+/** Tidemark's own small pools on one server, for the token store and for `latest`. Each is opened when it is first needed. */
+
+import type pg from 'pg'
+import type { Cluster } from '../../../../core/cluster/cluster.js'
+import type { Withdraw } from '../../../../core/fairness/pool-turns.js'
+import type { Node } from '../../../../core/node/node.js'
+import type { Clock } from '../../../../core/support/clock.js'
+import type { PostgresNodeSpec } from '../../config.js'
+import { copyOf } from '../../driver/client-config.js'
+import type { Driver } from '../../driver/driver.js'
+import { Connections } from '../application/connections.js'
+import type { Lease, LeaseCallback } from '../application/lease.js'
+import type { Identifier } from '../identify/identifier.js'
+import { onLease } from './latest-query.js'
+
+/**
+ * The token store runs at most four statements at once: it reads positions, stores them, removes old ones, and
+ * reports missing ones.
+ */
+const STORE_CONNECTIONS = 4
+/** The entry of commit wait ends with its connection. So the limits of the application's pool do not apply to that one. */
+const LASTING = { idleTimeoutMillis: 10_000, maxUses: Number.POSITIVE_INFINITY, maxLifetimeSeconds: 0 }
+
+/** The application's hooks may need its own user, as `SET ROLE` does. */
+const NO_HOOKS: object = { onConnect: undefined, verify: undefined }
+
+type OwnPurpose = 'store' | 'store as monitor' | 'latest'
+
+export interface OwnPoolsContext {
+  readonly spec: PostgresNodeSpec
+  readonly node: Node
+  readonly cluster: Cluster
+  readonly driver: Driver
+  readonly clock: Clock
+  readonly identifier: Identifier
+  readonly connectTimeoutMs: number
+}
+
+export class OwnPools {
+  readonly #context: OwnPoolsContext
+  readonly #pools = new Map<OwnPurpose, Connections>()
+  #isClosed = false
+
+  constructor(context: OwnPoolsContext) {
+    this.#context = context
+  }
+
+  /** `login` replaces the configured user. */
+  forStore(login: pg.PoolConfig | undefined): Promise<Lease> {
+    return this.#acquiredForStore('store', { ...copyOf(this.#context.spec.clientConfig), ...login })
+  }
+
+  forStoreAsMonitor(): Promise<Lease> {
+    return this.#acquiredForStore('store as monitor', monitorConfigOf(this.#context.spec))
+  }
+
+  /** Runs `work` as the monitor's user. Rejects after `timeoutMs`. */
+  forLatest<T>(timeoutMs: number, work: (lease: Lease) => Promise<T>): Promise<T> {
+    const { spec, clock } = this.#context
+    return onLease(callback => this.#acquire('latest', 1, monitorConfigOf(spec), callback), clock, timeoutMs, work)
+  }
+
+  /** See `Connections.openEarly`. */
+  openEarly(polled: Promise<void>): void {
+    for (const connections of this.#pools.values()) connections.openEarly(polled)
+  }
+
+  /** Closes the connections, until they are needed again. */
+  endAll(): void {
+    for (const connections of this.#pools.values()) connections.endAll()
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true
+    await Promise.all([...this.#pools.values()].map(connections => connections.close()))
+  }
+
+  #acquiredForStore(purpose: OwnPurpose, config: pg.PoolConfig): Promise<Lease> {
+    return new Promise((resolve, reject) => {
+      this.#acquire(purpose, STORE_CONNECTIONS, config, (error, lease) => (lease === undefined ? reject(error) : resolve(lease)))
+    })
+  }
+
+  #acquire(purpose: OwnPurpose, max: number, config: pg.PoolConfig, callback: LeaseCallback): Withdraw | undefined {
+    if (this.#isClosed) return void callback(new Error('closed'), undefined)
+
+    const connections = this.#pools.get(purpose) ?? this.#open(purpose, max, config)
+    return connections.acquire(callback)
+  }
+
+  #open(purpose: OwnPurpose, max: number, config: pg.PoolConfig): Connections {
+    const { spec, node, cluster, driver, clock, identifier, connectTimeoutMs } = this.#context
+    const limit = { timeoutMs: connectTimeoutMs, isStrict: true }
+    const options = purpose === 'latest' ? { ...config, ...LASTING } : config
+    const clientConfig = { connectionTimeoutMillis: connectTimeoutMs, ...options, min: 0, max, allowExitOnIdle: true }
+
+    const ownSpec = { ...spec, pool: undefined, clientConfig }
+    const connections = new Connections(ownSpec, node, cluster, driver, clock, limit, identifier.forOwnPool())
+    this.#pools.set(purpose, connections)
+    return connections
+  }
+}
+
+/** The options of a connection as the monitor's user, which by default is the application's. */
+export function monitorConfigOf({ monitorConfig, clientConfig }: PostgresNodeSpec): pg.PoolConfig {
+  return monitorConfig === undefined ? clientConfig : { ...monitorConfig, ...NO_HOOKS }
+}
