@@ -183,6 +183,26 @@ describe.each([
     expect(await browser.read(reader, 'k')).toMatchObject({ result: 'written', guarantee: 'read-your-writes' })
   })
 
+  test("an idle process replaces an ended stream's token by one that has its writes, and needs no primary", async () => {
+    const { cluster, db, start, pass, during, pauseReplicas, browser } = await begin()
+    const idle = await start('idle', 1_000)
+    ;(await browser.send(db, 'POST', async session => session.clientTokens.expectLateWrites(MINUTE))).arrive()
+    await pass(3 * MINUTE)
+    pauseReplicas()
+    await during(() => db.write([['k', 'written']]))
+
+    expect((await browser.read(idle, 'k')).setCookies).not.toEqual([])
+    expect(await browser.read(db, 'k')).toMatchObject({ result: 'written', node: 'a', setCookies: [] })
+
+    await browser.write(db, 'later')
+    for (const id of ['b', 'c']) cluster.resumeReplay(id)
+    await pass(2_000)
+    cluster.stop('a')
+    await pass(5_000)
+
+    expect(await browser.read(db, 'later')).toMatchObject(FOUND_AT_NO_COST)
+  })
+
   test('an ended stream needs the primary only once', async () => {
     const { db, pass, othersWrite, pauseReplicas, browser } = await begin()
     await browser.write(db, 'k')
