@@ -6,7 +6,7 @@ import type { MysqlFlavor } from '../../src/testing/mysql/flavors.js'
 import { portOf, until, withPort } from '../support/database.js'
 import { describeEachFlavor } from '../support/mysql-flavors.js'
 import { tcpProxy } from '../support/tcp-proxy.js'
-import { open, runAll, scalar } from './open-database.js'
+import { nodeOf, open, runAll, scalar } from './open-database.js'
 
 const WRITE = 'INSERT INTO t VALUES (?, @@port)'
 const BOTH_NAMED = /primary and replica-1 accept writes/
@@ -89,6 +89,17 @@ describeEachFlavor('a promotion that a process has not watched', flavor => {
 
     await cluster.kill('primary')
     for (const db of processes) await expect.poll(() => writerOf(db)).toBe('replica-1')
+  })
+
+  test('after a failover, a replica behind an unlisted relay does not keep a new process from the first write', async () => {
+    await start(flavor, 2)
+    const behindRelay = await cluster.addReplica({ from: 'replica-2' })
+    await cluster.caughtUp()
+    await cluster.kill('primary')
+    await cluster.promote('replica-1')
+
+    const db = await opened({ replicas: ['replica-1', behindRelay].map(name => nodeOf(cluster, name)) })
+    expect(await writerOf(db)).toBe('replica-1')
   })
 
   test('a cascading replica does not speak for its promoted source', async () => {

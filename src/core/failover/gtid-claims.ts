@@ -50,13 +50,15 @@ export function standbyOfUnreachableSource(claim: Claim, nodes: readonly Node[])
 
 /**
  * Whether a connected replica may get its commits from `silent`. If this process has never reached that server, any unknown
- * source may be it, unless the source is a relay that passes on the commits of `promoted`.
+ * source may be it, unless the source is a relay: it has made no commit itself, or it passes on those of `promoted`. The second
+ * test alone would not do, because `promoted` has no commits for as long as every process refuses to write.
  */
 export function mayReceiveFrom({ position }: Node, silent: Node, promoted: Claim, nodes: readonly Node[]): boolean {
-  const { source, highest } = position.executed!
+  const { source, highest, hasCommitsOfSource } = position.executed!
   if (source === undefined || nodes.some(node => node.health.reachable && node.position.executed?.server === source)) return false
   if (silent.position.executed !== undefined) return silent.position.executed.server === source
-  return !promoted.node.definesCluster && promoted.seen.executed!.own.every(uuid => numberIn(highest, uuid) === 0n)
+  if (!hasCommitsOfSource || promoted.node.definesCluster) return false
+  return promoted.seen.executed!.own.every(uuid => numberIn(highest, uuid) === 0n)
 }
 
 /** Whether `rival` is the configured primary, and has all commits of `claim` and more. */

@@ -97,6 +97,8 @@ export interface Executed {
   readonly source?: string | undefined
   /** @internal Whether the server is connected to `source` now. Default: it is not, or that is not known. */
   readonly isReceiving?: boolean | undefined
+  /** @internal Whether it has commits that `source` has made itself, as a primary does and a relay does not. Default false. */
+  readonly hasCommitsOfSource?: boolean | undefined
   /** @internal Whether its replication may have been stopped while its source was healthy, as for a backup. Default false. */
   readonly isSuspended?: boolean | undefined
   /** The origins under which this server numbers its own commits. The first is the usual one, and is always given. */

@@ -54,7 +54,8 @@ export function executedOf(row: Row, around: Surroundings): Executed {
   const tags = [...highest.keys()].filter(origin => origin.startsWith(`${usual}:`))
   // With parallel apply, the highest number may be visible before a lower one.
   const applied = numbersOf(executed, 'complete')
-  return { server: row.own!, source, isReceiving, isSuspended, own: [usual, ...tags], applied, highest }
+  const hasCommitsOfSource = source !== undefined && highest.has(source)
+  return { server: row.own!, source, isReceiving, hasCommitsOfSource, isSuspended, own: [usual, ...tags], applied, highest }
 }
 
 /** Whether `highest` includes all that readers have seen. A MariaDB replica tells that only by its own binary log. */
@@ -103,7 +104,9 @@ function ofMariadb(row: Row, around: Surroundings): Executed {
   const own = new Set([row.own!, ...[...logged.keys()].filter(isOwn)])
   const unlogged = isPrimary && source === undefined ? [...replicated.keys()].filter(origin => !logged.has(origin)) : undefined
   const highest = raised(logged, applied)
-  return { server, source, isReceiving, isSuspended, own: [...own], applied, highest, unlogged, hidesGaps: true }
+  const hasCommitsOfSource = [...highest.keys()].some(origin => origin.endsWith(`-${source}`))
+  const replication = { source, isReceiving, hasCommitsOfSource, isSuspended }
+  return { server, ...replication, own: [...own], applied, highest, unlogged, hidesGaps: true }
 }
 
 /** An origin, and the number of its last transaction. */
