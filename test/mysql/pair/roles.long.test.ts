@@ -1,8 +1,9 @@
 /** Which server takes the writes when two replicate from each other, and when they only seem to. */
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import type { Tidemark, TidemarkConfig } from '../../../src/engines/mysql/index.js'
-import { until } from '../../support/database.js'
+import { portOf, until, withPort } from '../../support/database.js'
 import { describeEachFlavor, MYSQL_START_MS } from '../../support/mysql-flavors.js'
+import { tcpProxy } from '../../support/tcp-proxy.js'
 import { nodeOf, open, runAll, scalar, untilPrimary } from '../open-database.js'
 import { statusOf } from '../status-of.js'
 import { untilPolled } from '../until-polled.js'
@@ -13,6 +14,12 @@ let ids = 0
 
 /** A new process. */
 const opened = async (config?: TidemarkConfig, user = USER) => (await open(servers.cluster, config, user)).db
+
+async function openedIdle(config?: TidemarkConfig): Promise<Tidemark> {
+  const db = await opened({ idleAfterMs: 1, ...config })
+  await until(() => db.status().every(({ ageMs }) => ageMs > 200), 'the process is idle')
+  return db
+}
 
 /** A new process without a configured primary. */
 function openedWithNodes(): Promise<Tidemark> {
@@ -75,13 +82,25 @@ describeEachFlavor('two servers that replicate from each other, and a third repl
   })
 
   test('an idle process, and one whose monitor alone sees the sources, follow a switchover', async () => {
-    const idle = await opened({ idleAfterMs: 1 })
+    const idle = await openedIdle()
     const modest = await opened({ monitor: { user: USER } }, MODEST_USER)
-    await until(() => idle.status().every(({ ageMs }) => ageMs > 200), 'the process is idle')
     await switchToB()
 
     await idle.session().query(WRITE, [++ids])
     expect(await writerOf(modest)).toBe(B)
+  })
+
+  test('a process that could not reach the passive server, and was idle afterwards, follows a switchover', async () => {
+    const port = portOf(servers.cluster.url(B))
+    const link = await tcpProxy(port)
+    onTestFinished(() => link.close())
+    link.onRequest = () => link.cut()
+    const passive = { name: B, url: withPort(nodeOf(servers.cluster, B, USER).url, link.port) }
+    const idle = await openedIdle({ replicas: [passive] })
+    await switchToB()
+    link.onRequest = undefined
+
+    await expect.poll(() => writerOf(idle)).toBe(B)
   })
 
   test('while both are read-only, neither is the primary', async () => {
@@ -233,7 +252,7 @@ describeEachFlavor('a writable server that replicates', flavor => {
     await servers.setReadOnly(B, 'ON')
     await servers.cluster.start(A)
     await servers.pair()
-    const db = await opened()
+    const [db, idle] = [await opened(), await openedIdle()]
     // The last that the process hears of the pair is that the source is read-only, and replicates from this server.
     await servers.setReadOnly(A, 'ON')
     await untilPolled(db)
@@ -243,6 +262,12 @@ describeEachFlavor('a writable server that replicates', flavor => {
 
     await servers.cluster.query(B, 'STOP REPLICA')
     for (const each of [db, await opened()]) expect(await writerOf(each)).toBe(B)
+
+    // To a process that has slept through all this, the channels now look like those of a backup on the passive server.
+    await servers.cluster.start(A)
+    await servers.cluster.query(A, 'START REPLICA')
+    await servers.untilApplied(B, A)
+    for (const each of [idle, db]) expect(await writerOf(each)).toBe(B)
   })
 })
 

@@ -11,9 +11,9 @@
  * stopping its replication.
  *
  * **Both may be writable all the time,** and then `read_only` on the declared primary is for a backup, although it looks like a
- * switchover. So a process that has had a primary switches only to a server that it has seen read-only, or has used before. A new
- * process cannot know, and uses the other server meanwhile. All agree again afterwards, because the declared primary is the
- * primary whenever it is writable. That also holds if the backup stops the passive server's replication instead.
+ * switchover. So a process that has seen both writable switches only to a server that it has seen read-only, or has used before.
+ * Any other process cannot know, and uses the other server meanwhile. All agree again afterwards, because the declared primary is
+ * the primary whenever it is writable. That also holds if the backup stops the passive server's replication instead.
  *
  * **Two servers are never active at once in one process,** because the answer that makes one active shows the other read-only,
  * which ends that one's turn. A process that has not noticed a switchover yet sends its writes to a server that refuses them.
@@ -34,6 +34,7 @@ import type { Row } from '../server/internal-queries.js'
 import {
   hasOwnCommits,
   isActiveBeside,
+  lacksCommitsOf,
   type Member,
   mayBePassiveBeside,
   mayReplicateFrom,
@@ -62,12 +63,16 @@ export class PairWatch {
   readonly #context: PairContext
   /** The server's last answer. */
   #member: Member | undefined
+  /** The server's last answer while it replicated. */
+  #whileFollowing: Member | undefined
   #incarnation: string | undefined
   /** Whether the monitor has rested since that answer, which may therefore be of any age. */
   #isOutdated = false
   #isActive = false
   /** Whether this process has seen the server read-only, or as its primary. */
   #mayTakeOver = false
+  /** Whether this process has seen the server writable while its source was, too. */
+  #wasWritableBesideSource = false
   readonly #awaitingAnswer: (() => void)[] = []
 
   constructor(context: PairContext) {
@@ -83,6 +88,7 @@ export class PairWatch {
     this.#isActive &&= member.isWritable && member.source === before?.source
     this.#mayTakeOver ||= !member.isWritable || this.#context.cluster.primary === this.#context.node
     this.#member = member
+    if (member.follows) this.#whileFollowing = member
     this.#incarnation = incarnation
     this.#isOutdated = false
     for (const resolve of this.#awaitingAnswer.splice(0)) resolve()
@@ -119,6 +125,9 @@ export class PairWatch {
     const answered = await this.#querySources(own)
     // Another connection may have brought a newer answer meanwhile.
     const latest = this.#member!
+    const isWritableNow = ({ pair }: PairPeer) => pair.#member!.isWritable && !pair.#isOutdated
+    this.#wasWritableBesideSource ||= latest.isWritable && this.#sourcesOf(latest).some(isWritableNow)
+
     const endsTurn = ({ node, pair }: PairPeer) =>
       hasLeft(pair.#member!, latest) || (node.declaredPrimary && pair.#member!.isWritable)
     if (this.#isActive) this.#isActive = !this.#sourcesOf(latest).some(endsTurn)
@@ -141,14 +150,18 @@ export class PairWatch {
 
   /**
    * Whether this writable server, whose replication is stopped, is the passive partner of the writable declared primary. After a
-   * failover the two may have the same channels, but then this server has taken writes, and has all of the other's.
+   * failover the two may have the same channels, but then this server has taken writes, and has all of the other's. A process that
+   * has slept through the failover still has the old primary, so its choice counts only if this server has taken no write since.
    */
   get isPaused(): boolean {
     const own = this.#member!
     const declared = this.#possiblePartner
     const other = declared && !declared.pair.#isOutdated ? declared.pair.#member : undefined
     if (other === undefined || !other.isWritable || !replicatesFrom(other, own) || !mayReplicateFrom(own, other)) return false
-    return this.#context.cluster.primary === declared!.node || !hasOwnCommits(own) || mayBePassiveBeside(own, other)
+    if (!hasOwnCommits(own) || mayBePassiveBeside(own, other)) return true
+
+    const earlier = this.#whileFollowing
+    return this.#context.cluster.primary === declared!.node && earlier !== undefined && !lacksCommitsOf(earlier, own)
   }
 
   /**
@@ -169,7 +182,7 @@ export class PairWatch {
   }
 
   get #mayBecomeActive(): boolean {
-    return this.#mayTakeOver || this.#context.cluster.timeline === undefined
+    return this.#mayTakeOver || !this.#wasWritableBesideSource || this.#context.cluster.timeline === undefined
   }
 
   /** Behind a balanced address, two answers may come from two servers. */

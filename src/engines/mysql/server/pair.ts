@@ -55,7 +55,7 @@ export function hasOwnCommits({ row }: Member): boolean {
 }
 
 /** Whether the GTIDs show that `writer` has taken a write that `server` has not applied. */
-function lacksCommitsOf(server: Member, writer: Member): boolean {
+export function lacksCommitsOf(server: Member, writer: Member): boolean {
   if (writer.server === undefined) return false
   const around = { isPrimary: true, group: {} }
   const { own, highest } = executedOf(writer.row, around)
