@@ -4,8 +4,9 @@ import { promisify } from 'node:util'
 import pg from 'pg'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
+import { Link } from '../../src/testing/network/link.js'
 import { compiledTree } from '../support/compiled-tree.js'
-import { SECRET } from '../support/database.js'
+import { portOf, SECRET, withPort } from '../support/database.js'
 
 let cluster: Cluster
 beforeAll(async () => {
@@ -45,3 +46,15 @@ test.each(['tidemark(config)', 'Tidemark.open(config).ready', "Tidemark.open(con
     expect(await outputOf([cluster.url('replica-1')], `await ${work}`)).toBe('done\n')
   },
 )
+
+test('a program does not end while it waits for close(), although the connection to a directUrl ends last', async () => {
+  const url = cluster.url('primary')
+  const link = await Link.open(() => portOf(url))
+  onTestFinished(() => link.close())
+  link.delay(50)
+  const primary = { url, directUrl: withPort(url, link.port) }
+  const code = `const db = await tidemark({ ...config, guarantee: 'commit-wait', primary: ${JSON.stringify(primary)} })
+    await db.pool.query('create table if not exists tides (height int)')
+    await db.close()`
+  expect(await outputOf([cluster.url('replica-1')], code)).toBe('done\n')
+})

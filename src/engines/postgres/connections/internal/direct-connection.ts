@@ -154,10 +154,11 @@ export class DirectConnection {
     this.#drop()
   }
 
-  /** Never rejects. */
+  /** Never rejects. The socket does not keep the process alive, which would otherwise end inside `await db.close()`. */
   async close(): Promise<void> {
     this.#isClosed = true
-    await this.#drop()
+    const closed = this.#drop()
+    if (closed !== undefined) await keepAliveFor(this.#context.clock, closed)
   }
 
   get #isWanted(): boolean {
