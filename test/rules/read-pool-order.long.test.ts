@@ -104,6 +104,20 @@ describeRule('the read pool never goes back in time', { replicas: 2 }, servers =
     for (const client of clients) await client.query('ROLLBACK').finally(() => client.release())
     expect(imports.map(({ status }) => status)).toEqual(['fulfilled', 'fulfilled', 'fulfilled'])
   })
+
+  // PgBouncer would wait fifteen seconds before it logs in to the restarted server.
+  if (servers.kind === 'PgBouncer') return
+
+  test('jobs return to their replica after its restart, so a rolling restart does not gather all processes on one', async () => {
+    const [path] = twoReplicas.paths
+    await untilOnReplica(path)
+    const home = await nodeOf(path)
+
+    await servers.cluster.stop(home)
+    await until(async () => ![home, 'primary'].includes(await nodeOf(path)), 'the other replica serves')
+    await servers.cluster.start(home)
+    await until(async () => (await nodeOf(path)) === home, `${home} serves again`)
+  })
 })
 
 describeRule('a join with a table that replicas lack binds its request', { schema }, servers => {

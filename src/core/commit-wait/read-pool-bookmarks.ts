@@ -6,17 +6,27 @@
  *
  * **The rule** is that of a request (`read/request-order.ts`). Nothing tells one job from another, and an ORM checks out a
  * client for each statement. So all reads without a session share one bookmark, and stay on one replica while it can serve them.
- * Each bookmark starts on a random replica, which spreads processes and sessions.
+ *
+ * **Spreading the load.** Each bookmark ranks the replicas at random, and returns to a better one once that has caught up.
+ * Otherwise a rolling restart of the replicas would leave all processes on one of them for good.
  */
 import type { Node } from '../node/node.js'
-import { isReadable } from '../routing/pick-replica.js'
+import { isReadable, isTooOld } from '../routing/pick-replica.js'
 import { Bookmark } from '../session/bookmark.js'
 import type { CommitWaitContext } from './context.js'
+
+const REVIEW_EVERY_MS = 5_000
+/** After a return, reads wait for about the replica's lag. */
+const MAX_LAG_TO_RETURN_MS = 500
 
 /** A bookmark that no response ends, so it must find its way back from the primary under any traffic. */
 export class LastingBookmark extends Bookmark {
   /** Before this time, a wait for a replica must be short. */
   longWaitsFrom = Number.NEGATIVE_INFINITY
+  /** The replica with the lowest rank is the best. */
+  readonly ranks = new WeakMap<Node, number>()
+  /** When to look for a better replica. */
+  reviewAt = Number.NEGATIVE_INFINITY
 }
 
 export class ReadPoolBookmarks {
@@ -31,8 +41,7 @@ export class ReadPoolBookmarks {
   /** `ofSession`: the bookmark that a session shares with its forks. */
   of(ofSession?: Bookmark): LastingBookmark {
     const bookmark = ofSession === undefined ? this.#withoutSession : (this.#ofSessions.get(ofSession) ?? this.#add(ofSession))
-    bookmark.replica ??= this.#randomReplica()
-    return bookmark
+    return this.#reviewed(bookmark)
   }
 
   #add(ofSession: Bookmark): LastingBookmark {
@@ -41,16 +50,31 @@ export class ReadPoolBookmarks {
     return bookmark
   }
 
-  /** Each replica's chance is proportional to its weight. */
-  #randomReplica(): Node | undefined {
+  #reviewed(bookmark: LastingBookmark): LastingBookmark {
     const { cluster, clock } = this.#context
-    const replicas = cluster.nodes.filter(node => isReadable(node, undefined))
+    const current = bookmark.replica
+    if (current !== undefined && clock.now() < bookmark.reviewAt) return bookmark
 
-    let rest = clock.random() * replicas.reduce((sum, { weight }) => sum + weight, 0)
-    for (const replica of replicas) {
-      rest -= replica.weight
-      if (rest < 0) return replica
+    bookmark.reviewAt = clock.now() + REVIEW_EVERY_MS
+    for (const node of cluster.nodes) {
+      if (!isReadable(node, undefined) || (current !== undefined && !this.#mayMove(current, node))) continue
+      const best = bookmark.replica
+      if (best === undefined || this.#rankOf(node, bookmark) < this.#rankOf(best, bookmark)) bookmark.replica = node
     }
-    return undefined
+    return bookmark
+  }
+
+  /** Whether the router would follow that preference, and the reads would not wait long. */
+  #mayMove(from: Node, to: Node): boolean {
+    const { cluster } = this.#context
+    const isAsNear = cluster.region === undefined || to.region === from.region
+    return isAsNear && !to.balanced && !cluster.unfitFor(true).has(to) && !isTooOld(to, MAX_LAG_TO_RETURN_MS, cluster)
+  }
+
+  /** Ranks are exponentially distributed, so a replica's chance of the lowest is proportional to its weight. */
+  #rankOf(node: Node, { ranks }: LastingBookmark): number {
+    const rank = ranks.get(node) ?? -Math.log(1 - this.#context.clock.random()) / node.weight
+    ranks.set(node, rank)
+    return rank
   }
 }

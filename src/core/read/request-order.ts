@@ -34,7 +34,7 @@ import { entriesOf, type Fence, opens, splitPosition } from '../routing/fence.js
 import { isReadable } from '../routing/pick-replica.js'
 import { fallsBackToPrimary, usesOnlyPrimary } from '../routing/primary.js'
 import type { FenceChange, Raise, Walk } from '../routing/walk.js'
-import { Bookmark, type Ceiling, neededOn, type Source } from '../session/bookmark.js'
+import { Bookmark, type Ceiling, neededOn, type Seen, type Source } from '../session/bookmark.js'
 import type { Session } from '../session/session.js'
 import type { ScopeId } from '../token/scope.js'
 import { type Ladders, ladderFor, type WantedRead } from './read-request.js'
@@ -165,12 +165,15 @@ export class RequestRead {
   readonly #context: CommitWaitContext
   readonly #callers: Callers
   readonly #read: CallerRead
+  /** The preference when the read began. A read in flight must not undo a later one. */
+  readonly #preferred: Node | undefined
   /** In a dry run: the primary only stands in for a replica. */
   #standsIn = false
 
   /** Without `isBound`, the read may go to any server, and only binds later reads. */
   constructor(context: CommitWaitContext, callers: Callers, bookmark: Bookmark, isBound: boolean, prefers?: Bookmark) {
     this.prefers = prefers
+    this.#preferred = prefers?.replica
     this.#context = context
     this.#callers = callers
     this.#read = callers.beginRead(bookmark, isBound)
@@ -181,12 +184,19 @@ export class RequestRead {
   allows(server: Source | Node, raise?: Raise): boolean {
     const { seen } = this.#read
     if (seen === undefined || raise?.ceiling === seen.all) return true
+    // The router would keep the read on its last replica. Its connection's `Source` is still checked, which starts the wait.
+    if (server === this.#preferred && raise === undefined && this.#isReturning(seen)) return true
 
     const source = requestSourceOf('node' in server ? server : { node: server, incarnation: server.incarnation })
     if (raise?.ceiling === neededOn(source, seen)) return true
     // No position of a balanced address is ever known, so a lasting bookmark would never be satisfied there.
     if (source.node.balanced && this.#read.bookmark instanceof LastingBookmark) return true
     return !this.#context.cluster.writable || this.#callers.allows(this.#read, source)
+  }
+
+  /** Whether the read pool has come to prefer another replica than the one that has answered last. */
+  #isReturning({ source }: Seen): boolean {
+    return this.#read.bookmark instanceof LastingBookmark && source.node.role === 'replica' && source.node !== this.#preferred
   }
 
   /** The higher fence for a read that {@link allows} has kept from `source`. Rejects only at its signal. */
@@ -218,7 +228,8 @@ export class RequestRead {
   /** Notes the read's answer. */
   saw(source: Source): void {
     this.#countTime()
-    if (this.prefers !== undefined && source.node.role === 'replica') this.prefers.replica = source.node
+    const { prefers } = this
+    if (prefers !== undefined && prefers.replica === this.#preferred && source.node.role === 'replica') prefers.replica = source.node
     if (!this.#standsIn) this.#callers.saw(this.#read.bookmark, requestSourceOf(source))
   }
 
