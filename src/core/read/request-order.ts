@@ -229,7 +229,8 @@ export class RequestRead {
   saw(source: Source): void {
     this.#countTime()
     const { prefers } = this
-    if (prefers !== undefined && prefers.replica === this.#preferred && source.node.role === 'replica') prefers.replica = source.node
+    if (prefers !== undefined && prefers.replica === this.#preferred && source.node.role === 'replica')
+      prefers.replica = source.node
     if (!this.#standsIn) this.#callers.saw(this.#read.bookmark, requestSourceOf(source))
   }
 
