@@ -17,7 +17,12 @@ export const READERS_MUTANTS: readonly SourceMutant[] = [
     ],
   ]),
   ...mutantsOf('src/orm/attach/attachment.ts', [
-    ['reader-writes', 'return this.#engine.checkOut(db.replica.pool)', 'return this.#engine.checkOut(db.eventual.pool)', REFUSAL],
+    [
+      'reader-writes',
+      "return this.#engine.checkOut(this.#poolOf('replica'))",
+      'return this.#engine.checkOut(db.eventual.pool)',
+      REFUSAL,
+    ],
   ]),
   ...mutantsOf('src/orm/attach/readers/readers.ts', [
     ['reader-with-other-database', 'if (refusal !== undefined) throw refusal', '', REFUSAL],

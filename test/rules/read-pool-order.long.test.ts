@@ -1,11 +1,13 @@
 /** The read pool answers as a plain pool on one replica: a read never shows an older state than an earlier one. */
+import { isDeepStrictEqual } from 'node:util'
 import { afterEach, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { collect } from '../support/failover.js'
+import { partsOf } from '../support/inside.js'
 import { until } from '../support/until.js'
 import { DRIVERS } from './table/drivers.js'
 import { type Caller, describeRule, type Exception, newId, REPLICA, Table, User } from './table/index.js'
 import type { Engine } from './table/servers.js'
-import { openShop, openShops, type Path, type Shop } from './two-pools/shops.js'
+import { openShop, openShops, openWithTwoReplicas, type Path, type Shop } from './two-pools/shops.js'
 
 const REPLICAS = [REPLICA, 'replica-2']
 
@@ -36,6 +38,21 @@ describeRule('the read pool never goes back in time', { replicas: 2 }, servers =
     return nodes.filter(node => node !== 'primary')
   }
 
+  /** Waits until the jobs are on their first choice, so that no return to it falls into a test. Returns that replica. */
+  async function untilOnFirstChoice(): Promise<string> {
+    const { cluster, executor } = partsOf(twoReplicas.db).core
+    const { ranks } = executor.callers.ofReadPool.shared(undefined)
+    let replica = ''
+
+    async function isFirstChoice(): Promise<boolean> {
+      replica = await nodeOf(twoReplicas.paths[0])
+      const rank = ranks.get(cluster.nodes[servers.cluster.nodes.indexOf(replica)]!)
+      return rank !== undefined && cluster.nodes.every(node => node.role !== 'replica' || (ranks.get(node) ?? 0) >= rank)
+    }
+    await until(isFirstChoice, 'the first choice serves')
+    return replica
+  }
+
   /** Returns a read of a row that only the primary has. */
   async function insertWhilePaused(): Promise<string> {
     for (const replica of REPLICAS) await servers.cluster.pause(replica)
@@ -47,9 +64,24 @@ describeRule('the read pool never goes back in time', { replicas: 2 }, servers =
   test('concurrent jobs stay on one replica, on every path', async () => {
     const { paths } = twoReplicas
     for (const path of paths) await untilOnReplica(path)
+    await untilOnFirstChoice()
 
     const nodes = await Promise.all([...paths, ...paths, ...paths].map(nodeOf))
     expect(new Set(nodes.filter(node => node !== 'primary')).size).toBe(1)
+  })
+
+  test("each of an ORM's readers stays on its own replica, and its option replication uses both", async () => {
+    const shops = await openWithTwoReplicas(servers, REPLICAS)
+    onTestFinished(async () => void (await Promise.all(shops.map(shop => shop.close()))))
+
+    for (const path of shops.flatMap(shop => shop.paths)) {
+      const expected = REPLICAS.filter(replica => !path.name.includes(' on ') || path.name.endsWith(replica))
+      const isSpreadAsExpected = async () => {
+        const nodes = await Promise.all(Array.from({ length: 6 }, () => nodeOf(path)))
+        return isDeepStrictEqual(new Set(nodes), new Set(expected))
+      }
+      await until(isSpreadAsExpected, `${path.name} reads from ${expected.join(' and ')}`)
+    }
   })
 
   test("a client's lag check describes the server of its reads, also in a request", async () => {
@@ -64,6 +96,7 @@ describeRule('the read pool never goes back in time', { replicas: 2 }, servers =
       return reads.messages.map(({ node }) => node).filter(node => node !== 'primary')
     }
 
+    await untilOnFirstChoice()
     expect(new Set(await story()).size).toBe(1)
     expect(new Set(await site.request(new Map(), story, {})).size).toBe(1)
   })
@@ -91,8 +124,8 @@ describeRule('the read pool never goes back in time', { replicas: 2 }, servers =
   if (servers.engine !== 'postgres') return
 
   test('workers import a snapshot that another transaction has exported', async () => {
-    const { db, paths } = twoReplicas
-    await untilOnReplica(paths[0])
+    const { db } = twoReplicas
+    await untilOnFirstChoice()
     const clients = await Promise.all([1, 2, 3, 4].map(() => db.replica.pool.connect()))
     for (const client of clients) await client.query('BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY')
 
@@ -110,8 +143,7 @@ describeRule('the read pool never goes back in time', { replicas: 2 }, servers =
 
   test('jobs return to their replica after its restart, so a rolling restart does not gather all processes on one', async () => {
     const [path] = twoReplicas.paths
-    await untilOnReplica(path)
-    const home = await nodeOf(path)
+    const home = await untilOnFirstChoice()
 
     await servers.cluster.stop(home)
     await until(async () => ![home, 'primary'].includes(await nodeOf(path)), 'the other replica serves')

@@ -8,7 +8,8 @@
  * client for each statement. So all reads without a session share one bookmark, and stay on one replica while it can serve them.
  *
  * **Spreading the load.** Each bookmark ranks the replicas at random, and returns to a better one once that has caught up.
- * Otherwise a rolling restart of the replicas would leave all processes on one of them for good.
+ * Otherwise a rolling restart of the replicas would leave all processes on one of them for good. An ORM with several replicas
+ * has a plain pool for each, and no order between them. So each of its choices has a bookmark, in which that replica ranks first.
  */
 import type { Node } from '../node/node.js'
 import { isReadable, isTooOld } from '../routing/pick-replica.js'
@@ -32,22 +33,25 @@ export class LastingBookmark extends Bookmark {
 export class ReadPoolBookmarks {
   readonly #context: CommitWaitContext
   readonly #withoutSession = new LastingBookmark()
+  readonly #ofChoices = new WeakMap<Node, LastingBookmark>()
   readonly #ofSessions = new WeakMap<Bookmark, LastingBookmark>()
 
   constructor(context: CommitWaitContext) {
     this.#context = context
   }
 
-  /** `ofSession`: the bookmark that a session shares with its forks. */
-  of(ofSession?: Bookmark): LastingBookmark {
-    const bookmark = ofSession === undefined ? this.#withoutSession : (this.#ofSessions.get(ofSession) ?? this.#add(ofSession))
+  /** For the reads without a session. `chosen`: the replica that an ORM would have used. */
+  shared(chosen: Node | undefined): LastingBookmark {
+    if (chosen === undefined) return this.#reviewed(this.#withoutSession)
+
+    const bookmark = bookmarkIn(this.#ofChoices, chosen)
+    bookmark.ranks.set(chosen, Number.NEGATIVE_INFINITY)
     return this.#reviewed(bookmark)
   }
 
-  #add(ofSession: Bookmark): LastingBookmark {
-    const bookmark = new LastingBookmark()
-    this.#ofSessions.set(ofSession, bookmark)
-    return bookmark
+  /** `ofSession`: the bookmark that a session shares with its forks. */
+  of(ofSession: Bookmark): LastingBookmark {
+    return this.#reviewed(bookmarkIn(this.#ofSessions, ofSession))
   }
 
   #reviewed(bookmark: LastingBookmark): LastingBookmark {
@@ -77,4 +81,10 @@ export class ReadPoolBookmarks {
     ranks.set(node, rank)
     return rank
   }
+}
+
+function bookmarkIn<K extends object>(bookmarks: WeakMap<K, LastingBookmark>, key: K): LastingBookmark {
+  const bookmark = bookmarks.get(key) ?? new LastingBookmark()
+  bookmarks.set(key, bookmark)
+  return bookmark
 }

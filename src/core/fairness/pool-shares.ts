@@ -32,9 +32,15 @@ export interface SeparatePool {
   readonly isReadOnly: boolean
   /** The driver's options. It returns the same object until they change. Default: those of the first replica. */
   options?(): object
+  /** For the read pool: the replica that an ORM has chosen among several. All choices share the connections of {@link READ_POOL}. */
+  chosenReplica?(): Node | undefined
 }
 
 export const READ_POOL: SeparatePool = Object.freeze({ isReadOnly: true })
+
+export function isReadPool(share: Share | undefined): share is SeparatePool {
+  return typeof share === 'object' && share.isReadOnly
+}
 
 export class PoolShares {
   /** The configured size of the pool. */

@@ -28,6 +28,7 @@ import type { CommitWaitContext } from '../commit-wait/context.js'
 import { LastingBookmark } from '../commit-wait/read-pool-bookmarks.js'
 import type { PrimaryReason } from '../events/primary-reason.js'
 import { checkPrimary } from '../execution/node-errors.js'
+import { isReadPool, type Share } from '../fairness/pool-shares.js'
 import type { Node } from '../node/node.js'
 import { Position } from '../position/position.js'
 import { entriesOf, type Fence, opens, splitPosition } from '../routing/fence.js'
@@ -74,6 +75,7 @@ const MOVED_FROM_READ_POOL: ReadonlySet<PrimaryReason> = new Set(['transaction',
 /** What decides which later reads a statement binds. */
 export interface OrderFacts {
   readonly side?: 'primary' | 'replica' | undefined
+  readonly share?: Share | undefined
   readonly scopes?: readonly ScopeId[] | undefined
   /** The statement's own guarantee, or else that of its scope. */
   readonly guarantee?: string | undefined
@@ -91,7 +93,8 @@ export function orderBookmarkOf(session: Session | undefined, facts: OrderFacts,
   if (facts.side !== 'replica' || isInRequest) return requestBookmarkOf(session, facts.scopes)
 
   const guarantee = facts.guarantee === 'read-your-writes' ? session?.guarantee : (facts.guarantee ?? session?.guarantee)
-  if (guarantee === 'eventual' || (guarantee === 'commit-wait' && session === undefined)) return callers.ofReadPool.of()
+  if (guarantee === 'eventual' || (guarantee === 'commit-wait' && session === undefined))
+    return callers.ofReadPool.shared(isReadPool(facts.share) ? facts.share.chosenReplica?.() : undefined)
   // With the other guarantees, the session's fence keeps the order.
   const needsOwn = guarantee === 'read-your-writes' && facts.scopes === undefined && session !== undefined
   return needsOwn ? callers.ofReadPool.of(session.bookmark) : undefined
@@ -134,9 +137,9 @@ export function isBoundToRequest(read: WantedRead, ladders: Ladders, ladder = la
 
 /** Begins a read that the ladder routes. `undefined`: it neither binds nor is bound. */
 export function beginRequestRead(read: WantedRead, { context, latest }: Parts): RequestRead | undefined {
-  const { side, scopes, on, lagCheckOf } = read.options
+  const { side, share, scopes, on, lagCheckOf } = read.options
   const guarantee = lagCheckOf === undefined ? read.needs.guarantee : undefined
-  const bookmark = orderBookmarkOf(lagCheckOf ?? read.session, { side, scopes, guarantee }, latest.callers)
+  const bookmark = orderBookmarkOf(lagCheckOf ?? read.session, { side, share, scopes, guarantee }, latest.callers)
   if (bookmark === undefined) return undefined
 
   const ladder = ladderFor(read, context, true)

@@ -3,6 +3,7 @@
 import type { Outcome } from '../events/outcome.js'
 import type { PrimaryReason } from '../events/primary-reason.js'
 import type { Lease } from '../execution/engine.js'
+import type { Share } from '../fairness/pool-shares.js'
 import type { Position } from '../position/position.js'
 import type { WritePolicy } from '../routing/write-policy.js'
 import type { Session as PublicSession } from '../session/public-session.js'
@@ -87,6 +88,7 @@ export interface Step extends EngineStep {
   readonly consequences?: Consequences
   /** With the next field, see `OrderFacts`. */
   readonly side?: 'primary' | 'replica' | undefined
+  readonly share?: Share | undefined
   readonly showsReplicatedRows?: boolean | undefined
 }
 

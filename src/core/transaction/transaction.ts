@@ -452,8 +452,8 @@ export class Transaction<L extends Lease, K extends L = L> implements PublicTran
 
   /** The bookmark of the statement's HTTP request or read pool, if Tidemark has chosen this server. */
   #requestBookmarkOf(step: Step): Bookmark | undefined {
-    const { session, side, showsReplicatedRows, guarantee = session?.guarantee ?? 'eventual' } = step
-    const facts = { side, showsReplicatedRows, guarantee, scopes: this.route?.scopes, reason: this.reads.reasonOf(step) }
+    const { session, side, share, showsReplicatedRows, guarantee = session?.guarantee ?? 'eventual' } = step
+    const facts = { side, share, showsReplicatedRows, guarantee, scopes: this.route?.scopes, reason: this.reads.reasonOf(step) }
     return orderBookmarkOf(session, facts, this.#host.callers)
   }
 

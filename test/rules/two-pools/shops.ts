@@ -47,6 +47,12 @@ export function openShops(servers: Servers, options: object = {}): Promise<Shop[
   return Promise.all(openers.map(open => openShop(servers, options, open)))
 }
 
+/** Opens ORMs that have a pool for each of `replicas`. The name of a path through one reader ends with "on" and its replica. */
+export function openWithTwoReplicas(servers: Servers, replicas: readonly string[]): Promise<Shop[]> {
+  const openers = [withSequelize, withKnexReaders, withTypeormReaders]
+  return Promise.all(openers.map(open => openShop(servers, {}, (_, options) => open(servers, options, replicas))))
+}
+
 export async function openShop(servers: Servers, options: object = {}, open = withPools): Promise<Shop> {
   const log: string[] = []
   const patient = { ...NEVER_STUCK, pollTimeoutMs: PATIENCE_MS, connectTimeoutMs: PATIENCE_MS, idleAfterMs: 120_000 }
@@ -97,12 +103,16 @@ async function withPools({ engine, url }: Servers, options: object): Promise<Ope
   return { db, senders, close: () => db.close() }
 }
 
-async function withSequelize({ engine, url }: Servers, options: object): Promise<Opened> {
+async function withSequelize(
+  { engine, url }: Servers,
+  options: object,
+  replicas: readonly string[] = [REPLICA],
+): Promise<Opened> {
   const addressOf = (node: string) => {
     const { hostname, port, username, password, pathname } = new URL(url(node))
     return { host: hostname, port, username, password: decodeURIComponent(password), database: pathname.slice(1) }
   }
-  const replication = { write: addressOf('primary'), read: [addressOf(REPLICA)] }
+  const replication = { write: addressOf('primary'), read: replicas.map(addressOf) }
   const orm = new Sequelize({ dialect: engine, logging: false, replication })
   const db = await attachSequelize<Tidemark>(orm, { ...options, keepRouting: true })
 
@@ -163,4 +173,30 @@ async function withTwoTypeorm({ engine, url }: Servers, options: object): Promis
 
   const query: Send = (side, sql) => orms[side].query(sql)
   return { db, senders: { 'two TypeORM': query }, close: () => Promise.all([orms.primary.destroy(), orms.replica.destroy()]) }
+}
+
+async function withKnexReaders({ engine, url }: Servers, options: object, replicas: readonly string[]): Promise<Opened> {
+  const open = (node: string) => knex({ client: engine === 'mysql' ? 'mysql2' : 'pg', connection: url(node) })
+  const [writer, readers] = [open('primary'), replicas.map(open)]
+  const db = await attachKnex<Tidemark>(writer, { ...options, readers })
+  const { rowsIn } = DRIVERS[engine]
+
+  const senders: Record<string, Send> = {}
+  for (const [index, reader] of readers.entries()) {
+    senders[`Knex on ${replicas[index]}`] = (_, sql) => reader.raw(sql).then(rowsIn)
+    senders[`Knex's transaction on ${replicas[index]}`] = (_, sql) =>
+      reader.transaction(transaction => transaction.raw(sql).then(rowsIn), { readOnly: true })
+  }
+  return { db, senders, close: () => Promise.all([writer, ...readers].map(orm => orm.destroy())) }
+}
+
+async function withTypeormReaders({ engine, url }: Servers, options: object, replicas: readonly string[]): Promise<Opened> {
+  const open = (node: string) => new DataSource({ type: engine, url: url(node) })
+  const [writer, readers] = [open('primary'), replicas.map(open)]
+  const db = await attachTypeorm<Tidemark>(writer, { ...options, readers })
+  await Promise.all([writer, ...readers].map(orm => orm.initialize()))
+
+  const senders: Record<string, Send> = {}
+  for (const [index, reader] of readers.entries()) senders[`TypeORM on ${replicas[index]}`] = (_, sql) => reader.query(sql)
+  return { db, senders, close: () => Promise.all([writer, ...readers].map(orm => orm.destroy())) }
 }

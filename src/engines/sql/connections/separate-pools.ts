@@ -5,7 +5,7 @@
  * Borrowing the writer's connections would give a read that moves the writer's privileges, and neither pool could wait for the
  * other without the risk of a deadlock.
  */
-import type { SeparatePool, Share } from '../../../core/fairness/pool-shares.js'
+import { isReadPool, READ_POOL, type SeparatePool, type Share } from '../../../core/fairness/pool-shares.js'
 import type { Node } from '../../../core/node/node.js'
 import { sideOfNode } from '../options/side-of-node.js'
 
@@ -62,7 +62,8 @@ export class SeparatePools<C extends SeparateConnections> {
   }
 
   /** Opens no connection. */
-  of(pool: SeparatePool): C {
+  of(share: SeparatePool): C {
+    const pool = isReadPool(share) ? READ_POOL : share
     const options = pool.options?.() ?? this.#context.readerOptions()
     const current = this.#current.get(pool)
     if (current?.options === options) return current.connections

@@ -6,11 +6,13 @@
  */
 
 import type { Scope } from '../../../core/execution/execution-context.js'
-import { READ_POOL, type Share } from '../../../core/fairness/pool-shares.js'
+import { isReadPool, READ_POOL, type Share } from '../../../core/fairness/pool-shares.js'
 import { copyWith } from '../../../core/support/copy-with.js'
 import { runsAnywhere, type SqlClassified } from '../statement/classified.js'
 import { optionsFor } from './options-call.js'
-import { NO_OPTIONS, type PoolSide, type StatementOptions } from './query-options.js'
+import { NO_OPTIONS, type StatementOptions } from './query-options.js'
+
+type Kind = Pick<StatementOptions, 'side' | 'share'>
 
 /** What a pool adds. Most statements have no options of their own, and get these very objects. */
 const PRIMARY_POOL: StatementOptions = Object.freeze({ side: 'primary' })
@@ -18,9 +20,10 @@ const REPLICA_POOL: StatementOptions = Object.freeze({ side: 'replica', share: R
 const REPLICA_POOL_OPTED_IN: StatementOptions = Object.freeze({ ...REPLICA_POOL, guarantee: 'read-your-writes' as const })
 
 /** The options of a statement that `pool.query()` sends. */
-export function optionsOfPool({ side, share }: Pick<StatementOptions, 'side' | 'share'>, scope: Scope): StatementOptions {
-  const options = withSide(side, scope, optionsFor(scope))
-  const isImplied = share === undefined || share === READ_POOL || (side !== undefined && typeof share === 'string')
+export function optionsOfPool(kind: Kind, scope: Scope): StatementOptions {
+  const { side, share } = kind
+  const options = withSide(kind, scope, optionsFor(scope))
+  const isImplied = share === undefined || isReadPool(share) || (side !== undefined && typeof share === 'string')
   return isImplied ? options : copyWith(options, { share })
 }
 
@@ -43,12 +46,13 @@ export function shareOfStatement(classified: SqlClassified, { side, share }: Sta
  *
  * The primary pool does not use `on: 'primary'`, which would make each read in a transaction count as a write.
  */
-export function withSide(side: PoolSide | undefined, scope: Scope, options: StatementOptions = NO_OPTIONS): StatementOptions {
+export function withSide({ side, share }: Kind, scope: Scope, options: StatementOptions = NO_OPTIONS): StatementOptions {
   if (side === undefined) return options
 
   const optsIn = side === 'replica' && typeof scope === 'object' && options.guarantee === undefined
   if (optsIn) scope.needs.hasOptedIn = true
 
-  const added = side === 'primary' ? PRIMARY_POOL : optsIn ? REPLICA_POOL_OPTED_IN : REPLICA_POOL
+  const usual = side === 'primary' ? PRIMARY_POOL : optsIn ? REPLICA_POOL_OPTED_IN : REPLICA_POOL
+  const added = isReadPool(share) && share !== READ_POOL ? copyWith(usual, { share }) : usual
   return options === NO_OPTIONS ? added : copyWith(options, added)
 }

@@ -338,7 +338,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   protected runNow(input: Input<T>, values: Values<T>, own: StatementOptions, isRetry = false): Running<T> {
     const text = this.statements.textOf(input)
     const scope = this.#options.scope(text)
-    const options = withSide(this.#options.side, scope, this.#optionsFor(scope, text, own))
+    const options = withSide(this.#options, scope, this.#optionsFor(scope, text, own))
 
     const classifyAndRun = () => {
       this.queue.throwIfAborted()
@@ -368,7 +368,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
 
   async #stream(scope: Scope, text: string | undefined, own: StatementOptions, work: StreamWork<T, C>): Promise<unknown> {
     try {
-      const options = withSide(this.#options.side, scope, this.#optionsFor(scope, text, own))
+      const options = withSide(this.#options, scope, this.#optionsFor(scope, text, own))
       const ready = this.#whenReady(scope, text, options)
       if (ready !== undefined) await ready
       this.#refuseWrite(this.statements.classify(text), text)
@@ -437,7 +437,8 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   /** A client that outlives a request, or passes from one session to another, takes along what it has seen. */
   #keepOrderOfReadPool(scope: Scope): void {
     const guarantee = typeof scope === 'object' ? undefined : scope
-    const bookmark = orderBookmarkOf(sessionOf(scope), { side: 'replica', guarantee }, this.statements.executor.callers)
+    const facts = { side: 'replica', share: this.#options.share, guarantee } as const
+    const bookmark = orderBookmarkOf(sessionOf(scope), facts, this.statements.executor.callers)
     if (bookmark === undefined || bookmark === this.#ofReadPool) return
 
     if (this.#ofReadPool !== undefined) bookmark.include(this.#ofReadPool)

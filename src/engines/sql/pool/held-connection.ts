@@ -345,6 +345,7 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
       guarantee: options.guarantee ?? (scope === 'latest' || scope === 'commit-wait' ? scope : undefined),
       isOwn: isOwn || this.isSetting(classified),
       side: options.side,
+      share: options.share,
       showsReplicatedRows: classified.showsReplicatedRows,
       canMove,
       isStream: isStream(sent.input),
