@@ -1,12 +1,12 @@
 /** A hook or a patch that is added after the first query counts from the next statement on. */
 import { mutantsOf, type SourceMutant } from './mutant.js'
 
-const rule = (name: string) => ['test/orm/knex-single-reads.long.test.ts', `knex the very next read ${name}`] as const
+const rule = (name: string) => ['test/orm/knex-single-statements.long.test.ts', `knex the very next read ${name}`] as const
 const PATCH = rule('after a patch gets a client, until the patch is removed')
 const HOOK = rule('notices a new hook, and logs one that cannot run')
 
 export const ORM_HOOK_MUTANTS: readonly SourceMutant[] = [
-  ...mutantsOf('src/orm/knex/single-reads.ts', [
+  ...mutantsOf('src/orm/knex/single-statements.ts', [
     [
       'late-patch-gets-no-client',
       'haveSameItems(methods, originals)',

@@ -1,10 +1,10 @@
 /**
- * Stands in for a checked-out client when an adapter expects its ORM to send one read and then release. It has only `query`
- * and `release` of the driver's methods.
+ * Stands in for a checked-out client when an adapter expects its ORM to send one statement and then release. It has only
+ * `query` and `release` of the driver's methods.
  *
- * If the first statement is a read without connection state, it takes the path of `pool.query()`, which is much cheaper than
- * a client. Nothing depends on the adapter being right: any other statement checks out a real client, which then gets all
- * later ones. So a `SET` that somebody sends first still applies to the read behind it.
+ * If the first statement is a read or a write whose text leaves no connection state, it takes the path of `pool.query()`, which is
+ * much cheaper than a client. Any other statement checks out a real client, which then gets all later ones. So a `SET` that
+ * somebody sends first still applies to the statement behind it.
  */
 import type pg from 'pg'
 import { markConnectError } from '../../../core/execution/connect-errors.js'
@@ -21,7 +21,7 @@ export interface DeferringPool {
 interface Requests {
   checkOut(): Promise<unknown>
   announce(input: unknown): void
-  readWithoutClient(input: QueryInput): Promise<pg.QueryResult> | undefined
+  runWithoutClient(input: QueryInput): Promise<pg.QueryResult> | undefined
 }
 
 export class DeferredClient {
@@ -40,7 +40,7 @@ export class DeferredClient {
     const isExpected = !this.#isUsed && others.length === 0
     this.#isUsed = true
 
-    const result = (isExpected && this.#requests.readWithoutClient(input)) || this.#queryClient(input, others[0] as unknown[])
+    const result = (isExpected && this.#requests.runWithoutClient(input)) || this.#queryClient(input, others[0] as unknown[])
     if (callback === undefined) return result
 
     callBack(result, callback)

@@ -88,7 +88,7 @@ export interface OrmEngine {
   /** Starts a database from `create` again. Throws `ConfigurationError`. */
   reopen(db: AdapterDatabase, settings: OrmSettings, options: AttachOptions): void
   checkOut(pool: unknown): Promise<Connection>
-  /** A cheaper stand-in for {@link checkOut}, if the ORM will send one read. `undefined`: there is none now. */
+  /** A cheaper stand-in for {@link checkOut}, if the ORM will send one statement. `undefined`: there is none now. */
   defer?(pool: unknown): Connection | undefined
   release(connection: Connection, discard: boolean): void
   /** The state of a connection from {@link checkOut}. */

@@ -1,4 +1,4 @@
-/** On PostgreSQL, Knex's single reads skip the checked-out client. Nobody may notice, except by the cost. */
+/** On PostgreSQL, Knex's single reads and writes skip the checked-out client. Nobody may notice, except by the cost. */
 import { execFile } from 'node:child_process'
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
@@ -69,12 +69,28 @@ describe.each(['knex2', 'knex'])('%s', name => {
     expect(await orm('here')).toEqual([{ node: 'primary' }])
   })
 
-  test('writes, connection state, timeouts and streams get a client', async () => {
+  test('a single write needs no checked-out client, and its session sees it', async () => {
+    const { orm, db } = await attached()
+    const writes = [
+      () => orm('notes').insert({ id: 701 }),
+      () => orm('notes').where({ id: 701 }).update({ id: 702 }),
+      () => orm.raw('DELETE FROM notes WHERE id = 702'),
+    ]
+
+    for (const write of writes) {
+      const session = db.session()
+      expect(await checkoutsIn(() => session.run(write))).toBe(0)
+      expect(session.lastWrite).toMatchObject({ acknowledged: true, position: expect.any(String) })
+    }
+    expect(await orm('notes').whereIn('id', [701, 702])).toEqual([])
+  })
+
+  test('connection state, timeouts and streams get a client', async () => {
     const { orm, db } = await attached()
     const checkoutsOf = (work: () => PromiseLike<unknown>) => checkoutsIn(() => inSession(db, work))
     const withLateTimeout = orm('here').on('start', (builder: Knex.QueryBuilder) => void builder.timeout(PATIENCE_MS))
 
-    expect(await checkoutsOf(() => orm.raw('WITH gone AS (DELETE FROM notes) SELECT 1'))).toBe(1)
+    expect(await checkoutsOf(() => orm.raw("UPDATE notes SET id = length(set_config('app.tenant', 'a', false)) WHERE false"))).toBe(1)
     expect(await checkoutsOf(() => orm.raw('SELECT pg_advisory_xact_lock(1)'))).toBe(1)
     expect(await checkoutsOf(() => orm('here').timeout(PATIENCE_MS))).toBe(1)
     expect(await checkoutsOf(() => withLateTimeout)).toBe(1)
@@ -180,6 +196,16 @@ describe.each(['knex2', 'knex'])('%s', name => {
 
     await expect(orm('here')).rejects.toThrow('Timeout acquiring a connection')
     expect(onQueryError).not.toHaveBeenCalled()
+  })
+
+  test("a single write that finds the pool full fails with Knex's own timeout", async () => {
+    const orm = create()
+    const db = await attach(orm, servers.options({ pool: { max: 2 }, connectTimeoutMs: 5_000 }))
+    for (const held of [await orm.transaction(), await orm.transaction()]) onTestFinished(() => held.commit().then())
+
+    const writing = inSession(db, () => orm('notes').insert({ id: 703 }))
+
+    await expect(writing).rejects.toMatchObject({ name: 'KnexTimeoutError' })
   })
 
   if (name !== 'knex') return

@@ -1,6 +1,6 @@
 /**
- * Decides when Knex's runner gets a deferred client (`engines/postgres/pool/deferred-client.ts`): it is about to send one read,
- * and only Knex's own code will see the connection. Libraries for tenants and row-level security patch the methods below, before
+ * Decides when Knex's runner gets a deferred client (`engines/postgres/pool/deferred-client.ts`): it is about to send one read
+ * or write, and only Knex's own code will see the connection. Libraries for tenants and row-level security patch the methods below, before
  * or after `attach()`, and may use any member of the driver's client.
  */
 import { haveSameItems } from '../../core/support/same-items.js'
@@ -12,15 +12,15 @@ const CLIENT_METHODS = ['acquireConnection', '_query']
 const EXTENDED_METHODS = ['runner', 'query', 'releaseConnection'] as const
 const RUNNER_METHODS = ['run', 'ensureConnection', 'query']
 
-const READ_METHODS = new Set<unknown>(['select', 'first', 'pluck'])
+const SINGLE_METHODS = new Set<unknown>(['select', 'first', 'pluck', 'insert', 'update', 'del'])
 /** Only a guess. The deferred client classifies the statement. */
-const READ_TEXT = /^\s*(?:select|with)\b/i
+const SINGLE_TEXT = /^\s*(?:select|with|insert|update|delete)\b/i
 
 /** Whether each function that was found as a method is Knex's own. */
 const verdicts = new WeakMap<object, boolean>()
 
 /** Returns the test for a new runner. `extended` is the prototype of the adapter's subclass, which nobody has patched yet. */
-export function singleReadTest(extended: KnexClient): (runner: KnexRunner) => boolean {
+export function singleStatementTest(extended: KnexClient): (runner: KnexRunner) => boolean {
   const dialect: KnexClient = Object.getPrototypeOf(extended)
   const own = { runner: extended.runner, query: extended.query, releaseConnection: extended.releaseConnection }
 
@@ -32,7 +32,7 @@ export function singleReadTest(extended: KnexClient): (runner: KnexRunner) => bo
   // Nothing announces a patch, so each statement compares its methods with the last ones that had none.
   let originals: readonly unknown[] = []
   return runner => {
-    if (!isSingleRead(runner)) return false
+    if (!isSingleStatement(runner)) return false
 
     const methods = methodsOf(runner, dialect)
     if (haveSameItems(methods, originals)) return true
@@ -60,9 +60,9 @@ function methodsOf({ client, run, ensureConnection, query }: KnexRunner, dialect
   ]
 }
 
-function isSingleRead({ client, builder }: KnexRunner): boolean {
+function isSingleStatement({ client, builder }: KnexRunner): boolean {
   if (client.transacting || !builder || builder._connection || builder._timeout) return false
-  return builder.isRawInstance ? READ_TEXT.test(String(builder.sql)) : READ_METHODS.has(builder._method)
+  return builder.isRawInstance ? SINGLE_TEXT.test(String(builder.sql)) : SINGLE_METHODS.has(builder._method)
 }
 
 function isUnpatched(object: object, name: string): boolean {
