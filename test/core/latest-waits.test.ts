@@ -40,6 +40,47 @@ describe.each(Object.entries(CALLERS))('while the primary has room, the waits of
   })
 })
 
+describe('with a round trip of 2 ms to each server', () => {
+  async function remoteWorld(config = {}, commitEveryMs = 5) {
+    const world = await latestWorld({ lagMs: 2, commitEveryMs }, config)
+    for (const server of ['a', 'b']) world.cluster.setLink('app', server, { delayMs: 1, jitterMs: 0 })
+    await world.browse(20)
+    await world.pass(101)
+    return world
+  }
+
+  async function shareOnPrimary({ db }: World, work: () => Promise<unknown>): Promise<number> {
+    const before = db.core.stats().reads
+    await work()
+    const after = db.core.stats().reads
+    return ((after.onPrimary.behind ?? 0) - (before.onPrimary.behind ?? 0)) / (after.total - before.total)
+  }
+
+  test.each(Object.entries(CALLERS))('the position queries of %s do not add up either', async (_name, callerIn) => {
+    const plain = await remoteWorld({ useReplicas: false, name: 'plain' })
+    const plainMs = await timeOf(plain, 300, callerIn(plain))
+    const world = await remoteWorld()
+
+    expect(await timeOf(world, 300, callerIn(world))).toBeLessThan(1.8 * plainMs)
+  })
+
+  test('a chain that works between its reads keeps the replica', async () => {
+    const world = await remoteWorld()
+    const work = () => new Promise<void>(resolve => world.simulation.clock('app').setTimer(resolve, 20))
+
+    expect(await shareOnPrimary(world, () => timeOf(world, 200, () => world.db.readLatest(['k']).then(work)))).toBeLessThan(0.05)
+  })
+
+  test('many jobs at once keep the replica', async () => {
+    const world = await remoteWorld({}, 60_000)
+    const job = async () => {
+      for (let read = 0; read < 200; read++) await world.db.readLatest(['k'])
+    }
+
+    expect(await shareOnPrimary(world, () => world.during(() => Promise.all([job(), job(), job()])))).toBe(0)
+  })
+})
+
 test('short pages still wait for a replica with little lag, even beside a job that has used its allowance', async () => {
   const world = await latestWorld({ lagMs: 1 })
   const { db, during } = world
