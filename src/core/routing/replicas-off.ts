@@ -36,7 +36,7 @@ export function reasonWithoutReplicas(request: ReadRequest, router: Router, comm
     const maxLagMs = guarantee === 'commit-wait' ? commitWaitMs : LATEST_WAIT_MS
     if (replicas.every(node => isTooOld(node, maxLagMs, cluster))) return 'behind'
     if (guarantee === 'commit-wait') return sampled.lagMs > maxLagMs ? 'behind' : 'replicas-off'
-    return router.allowanceOf(request.requester).spend(sampled.drawLatestWaitMs(), router.situation(request).now)
+    return router.waits.allowanceOf(request.requester).spend(sampled.drawLatestWaitMs(), router.situation(request).now)
       ? 'replicas-off'
       : 'behind'
   }

@@ -1,0 +1,185 @@
+/** Carries out the waits of a read on its ladder: for a replica, for a slot on the primary, or for whichever comes first. */
+
+import type { Cluster } from '../cluster/cluster.js'
+import type { Target } from '../cluster/target.js'
+import type { WaitingRoom, Woken } from '../cluster/waiting-room.js'
+import { type FairQueue, hasFairShare, type Leave } from '../fairness/fair-queue.js'
+import type { Clock } from '../support/clock.js'
+import { MAX_TIMER_MS } from '../support/kinds.js'
+import { entriesOf } from './fence.js'
+import { type Rung, rulesOf, type Turn, type Wait } from './ladder.js'
+import { isFull } from './moves.js'
+import { callerOf, connectionsForReads, hasOneCaller } from './slots.js'
+import type { Stop } from './stop.js'
+import { WaitAllowance, whileWaiting } from './wait-allowance.js'
+import { MAX_REROUTES, type ReadRequest, type Requester, type Walk } from './walk.js'
+
+/** Without a reason, `abort()` builds an error with a stack, which nobody would see. */
+const WAIT_ENDED = 'the wait has ended'
+
+export class Waits {
+  readonly #cluster: Cluster
+  readonly #waitingRoom: WaitingRoom
+  readonly #clock: Clock
+  readonly #primarySlots: FairQueue
+  /** When each read that waits for a slot began to wait. The earliest comes first. */
+  readonly #waitingSince = new Map<Walk, number>()
+  readonly #sharedAllowance = new WaitAllowance()
+
+  constructor(cluster: Cluster, waitingRoom: WaitingRoom, clock: Clock, primarySlots: FairQueue) {
+    this.#cluster = cluster
+    this.#waitingRoom = waitingRoom
+    this.#clock = clock
+    this.#primarySlots = primarySlots
+  }
+
+  /** The longest current wait for a slot on the primary, in milliseconds. */
+  get longestSlotWaitMs(): number {
+    const [since] = this.#waitingSince.values()
+    return since === undefined ? 0 : this.#clock.now() - since
+  }
+
+  /** What the waits of this requester's reads with the guarantee `latest` count against. */
+  allowanceOf(requester: Requester | undefined): WaitAllowance {
+    if (requester === undefined) return this.#sharedAllowance
+    requester.waitAllowance ??= new WaitAllowance()
+    return requester.waitAllowance
+  }
+
+  /**
+   * For a read that is about to ask `node` for a connection. Writes and transactions can fill the primary's pool while
+   * slots are free. With the guarantee `latest`, a replica that catches up then takes the read out of that queue: `leave` is
+   * called, and if it returns true, the read starts its ladder again. Call the result when the read has left the queue.
+   */
+  watchReplicas(walk: Walk, { rung, to }: Stop, leave: () => boolean): (() => void) | undefined {
+    const mayBeTakenOver = walk.request.guarantee === 'latest' && walk.excluded === undefined && replicaMayTakeOver(walk)
+    if (!mayBeTakenOver || to !== this.#cluster.primary || !this.isPrimaryPoolFull) return undefined
+
+    const startedAt = this.#clock.now()
+    const ended = new AbortController()
+    const onWoken = (woken: Woken) => {
+      if (woken === 'timed-out' || ended.signal.aborted || !leave()) return
+      walk.waitedMs += this.#clock.now() - startedAt
+      walk.wakes++
+      walk.restartAfterWait(rung)
+    }
+    this.#waitForReplica(walk.request, MAX_TIMER_MS, ended.signal).then(onWoken, () => {})
+    return () => ended.abort(WAIT_ENDED)
+  }
+
+  /** Whether a request for one of the primary's connections must wait for a release. */
+  get isPrimaryPoolFull(): boolean {
+    const { primary } = this.#cluster
+    return primary !== undefined && isFull(primary)
+  }
+
+  allowanceFor({ guarantee, requester }: ReadRequest): WaitAllowance | undefined {
+    return guarantee === 'latest' ? this.allowanceOf(requester) : undefined
+  }
+
+  /**
+   * Waits until a node satisfies the fence, or until the read has a slot on the primary. Then calls `next` at once, to
+   * look for the read's next destination again.
+   *
+   * That may find no node after all: the node that ended the wait may have failed this read before, or may have left
+   * the cluster. Then the read waits again, for the rest of its time. A rung has one time budget for each read,
+   * however often the read comes back to it.
+   */
+  async wait(walk: Walk, rung: Rung, step: Wait | Turn, next: () => Stop | Promise<Stop>): Promise<Stop> {
+    const startedAt = this.#clock.now()
+    const leftMs = walk.deadlineOf(rung, step.kind, startedAt + step.budgetMs) - startedAt
+
+    const { request } = walk
+    const woken = await (step.kind === 'wait'
+      ? whileWaiting(this.allowanceFor(request), this.#clock, this.#waitForReplica(request, leftMs, request.signal, step.target))
+      : this.#waitForSlotOrReplica(walk, step, Math.min(leftMs, this.#slotLimitMs(rung) - walk.slotWaitMs)))
+
+    if (step.kind === 'turn') walk.slotWaitMs += this.#clock.now() - startedAt
+    walk.waitedMs += this.#clock.now() - startedAt
+    this.#setRungAfterWait(walk, rung, step, woken)
+    return next()
+  }
+
+  /**
+   * The user's connection timeout also covers the wait for a slot. Slots are fewer than connections, so a read could
+   * use up that time where a plain pool has room. Half of it is therefore kept for the last resort (`primary.ts`).
+   */
+  #slotLimitMs(rung: Rung): number {
+    const { hasDefaultLimits } = rulesOf(rung)
+    return (this.#cluster.primary?.waitLimitMs ?? Number.POSITIVE_INFINITY) / (hasDefaultLimits ? 2 : 1)
+  }
+
+  /** Sets the rung at which the read goes on after a wait. */
+  #setRungAfterWait(walk: Walk, rung: Rung, step: Wait | Turn, woken: Woken | 'has-slot'): void {
+    const wasWokenTooOften = step.kind === 'wait' && walk.wakes >= MAX_REROUTES
+    if (woken === 'timed-out' || wasWokenTooOften) {
+      if (step.kind === 'wait') walk.wait = 'timed-out'
+      // A rung such as `fastest()` has other destinations, which have still to be tried.
+      if (step.kind === 'turn' || rulesOf(rung).isAnyWay !== true) walk.index++
+      return
+    }
+
+    walk.wakes++
+    // The read stays at this rung. From the first rung on it might have to wait again, and would lose its slot.
+    if (woken === 'has-slot') return
+
+    walk.restartAfterWait(rung)
+  }
+
+  #waitForReplica({ fence }: ReadRequest, leftMs: number, signal: AbortSignal | undefined, target?: Target): Promise<Woken> {
+    if (fence.kind !== 'at') return Promise.resolve('timed-out')
+    return this.#waitingRoom.waitForAll(entriesOf(fence), leftMs, signal, target)
+  }
+
+  /**
+   * Waits for a slot on the primary, or for a replica that has caught up, whichever comes first. If the ladder uses no
+   * replicas, waits only for a slot.
+   */
+  async #waitForSlotOrReplica(walk: Walk, { maxInFlight }: Turn, leftMs: number): Promise<Woken | 'has-slot'> {
+    const { request } = walk
+    const ended = new AbortController()
+    const onAbort = () => ended.abort(request.signal?.reason)
+    request.signal?.addEventListener('abort', onAbort, { once: true })
+
+    const limit = Math.min(maxInFlight, connectionsForReads(this.#cluster))
+    const hasRoom = (taken: number, own: number) => hasFairShare(taken, hasOneCaller(request) ? own : 0, limit)
+    const waits: Promise<Leave | Woken | undefined>[] = [
+      this.#primarySlots.wait(callerOf(request), hasRoom, leftMs, ended.signal),
+    ]
+    if (replicaMayTakeOver(walk)) waits.push(this.#waitForReplica(request, leftMs, ended.signal))
+
+    this.#waitingSince.set(walk, this.#clock.now())
+    try {
+      const woken = await Promise.race(waits)
+      if (typeof woken !== 'function') return woken ?? 'timed-out'
+      walk.slot = woken
+      return 'has-slot'
+    } finally {
+      this.#waitingSince.delete(walk)
+      request.signal?.removeEventListener('abort', onAbort)
+      ended.abort(WAIT_ENDED)
+      for (const wait of waits) freeLateSlot(wait, walk)
+    }
+  }
+}
+
+/** Whether a replica that catches up may serve a read that is waiting for a slot on the primary. */
+function replicaMayTakeOver({ needsPrimary, wakes, index, request }: Walk): boolean {
+  if (needsPrimary || wakes >= MAX_REROUTES || request.fence.kind !== 'at') return false
+  return request.ladder.slice(0, index + 1).some(takesReplicas)
+}
+
+/** Frees a slot that is granted after the read has stopped waiting, so that the next read can have it. */
+function freeLateSlot(wait: Promise<Leave | Woken | undefined>, walk: Walk): void {
+  wait.then(
+    late => {
+      if (typeof late === 'function' && late !== walk.slot) late()
+    },
+    () => {},
+  )
+}
+
+export function takesReplicas(rung: Rung): boolean {
+  const { fallback, fenced } = rulesOf(rung)
+  return fenced && fallback !== true
+}
