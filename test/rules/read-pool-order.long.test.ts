@@ -1,4 +1,8 @@
 /** The read pool answers as a plain pool on one replica: a read never shows an older state than an earlier one. */
+
+import { once } from 'node:events'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
 import { isDeepStrictEqual } from 'node:util'
 import { afterEach, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { collect } from '../support/failover.js'
@@ -82,6 +86,50 @@ describeRule('the read pool never goes back in time', { replicas: 2 }, servers =
       }
       await until(isSpreadAsExpected, `${path.name} reads from ${expected.join(' and ')}`)
     }
+  })
+
+  /** Runs `page` in a request of a server that has no middleware. */
+  async function withoutMiddleware<T>(page: () => Promise<T>): Promise<T> {
+    let result: Promise<T> | undefined
+    await using server = createServer((_, response) => {
+      result = page()
+      response.setHeader('Connection', 'close').end()
+    })
+    await once(server.listen(0, '127.0.0.1'), 'listening')
+    await fetch(`http://127.0.0.1:${(server.address() as AddressInfo).port}`).then(response => response.text())
+    return result!
+  }
+
+  test('without the middleware, requests spread over the replicas, and each stays on its own', async () => {
+    const { paths } = twoReplicas
+    for (const path of paths) await untilOnReplica(path)
+
+    const pages = new Set<string>()
+    await until(async () => {
+      const nodes = await withoutMiddleware(() => Promise.all(paths.map(nodeOf)))
+      pages.add([...new Set(nodes)].sort().join())
+      return REPLICAS.every(replica => pages.has(replica))
+    }, 'each replica has served a whole request')
+
+    expect(pages).not.toContain(REPLICAS.join())
+  })
+
+  test("without the middleware, a read on the primary binds its own request, and nobody else's", async () => {
+    const { db, paths } = twoReplicas
+    const [path] = paths
+    await untilOnReplica(path)
+    const read = await insertWhilePaused()
+
+    const rows = await withoutMiddleware(async () => {
+      const client = await DRIVERS[servers.engine].checkOut(db.replica.pool)
+      await client.query(servers.engine === 'mysql' ? 'START TRANSACTION' : 'BEGIN ISOLATION LEVEL SERIALIZABLE READ ONLY')
+      await client.query(read)
+      await client.query('COMMIT').finally(client.release)
+      return path.send('replica', read)
+    })
+
+    expect(rows).toHaveLength(1)
+    await withoutMiddleware(() => untilOnReplica(path))
   })
 
   test("a client's lag check describes the server of its reads, also in a request", async () => {

@@ -1,11 +1,14 @@
 /**
- * Outside an HTTP request, the read pool never goes back in time, just as a plain pool on one replica does not.
+ * Outside the middleware's requests, the read pool never goes back in time, just as a plain pool on one replica does not.
  *
  * **The race.** A poller asks one replica where its batch ends, fetches the batch from another that is further behind, and
  * keeps the end as its cursor. It has skipped the missing rows for good.
  *
  * **The rule** is that of a request (`read/request-order.ts`). Nothing tells one job from another, and an ORM checks out a
  * client for each statement. So all reads without a session share one bookmark, and stay on one replica while it can serve them.
+ *
+ * **A request without the middleware** has no session either, but gets a bookmark of its own. Otherwise one replica would serve
+ * all requests of the process, and all of them would wait whenever one read has moved to the primary.
  *
  * **Spreading the load.** Each bookmark ranks the replicas at random, and returns to a better one once that has caught up.
  * Otherwise a rolling restart of the replicas would leave all processes on one of them for good. An ORM with several replicas
@@ -14,6 +17,7 @@
 import type { Node } from '../node/node.js'
 import { isReadable, isTooOld } from '../routing/pick-replica.js'
 import { Bookmark } from '../session/bookmark.js'
+import { IncomingRequests } from '../support/incoming-requests.js'
 import type { CommitWaitContext } from './context.js'
 
 const REVIEW_EVERY_MS = 5_000
@@ -35,6 +39,8 @@ export class ReadPoolBookmarks {
   readonly #withoutSession = new LastingBookmark()
   readonly #ofChoices = new WeakMap<Node, LastingBookmark>()
   readonly #ofSessions = new WeakMap<Bookmark, LastingBookmark>()
+  readonly #ofRequests = new WeakMap<object, LastingBookmark>()
+  readonly #requests = new IncomingRequests()
 
   constructor(context: CommitWaitContext) {
     this.#context = context
@@ -42,7 +48,7 @@ export class ReadPoolBookmarks {
 
   /** For the reads without a session. `chosen`: the replica that an ORM would have used. */
   shared(chosen: Node | undefined): LastingBookmark {
-    if (chosen === undefined) return this.#reviewed(this.#withoutSession)
+    if (chosen === undefined) return this.#reviewed(this.#ofRequest() ?? this.#withoutSession)
 
     const bookmark = bookmarkIn(this.#ofChoices, chosen)
     bookmark.ranks.set(chosen, Number.NEGATIVE_INFINITY)
@@ -52,6 +58,20 @@ export class ReadPoolBookmarks {
   /** `ofSession`: the bookmark that a session shares with its forks. */
   of(ofSession: Bookmark): LastingBookmark {
     return this.#reviewed(bookmarkIn(this.#ofSessions, ofSession))
+  }
+
+  close(): void {
+    this.#requests.close()
+  }
+
+  #ofRequest(): LastingBookmark | undefined {
+    const request = this.#requests.current()
+    if (request === undefined) return undefined
+
+    // A request knows of no other's wait in vain, so each one would repeat the long wait.
+    const bookmark = bookmarkIn(this.#ofRequests, request)
+    bookmark.longWaitsFrom = Number.POSITIVE_INFINITY
+    return bookmark
   }
 
   #reviewed(bookmark: LastingBookmark): LastingBookmark {
