@@ -41,10 +41,14 @@ beforeAll(async () => {
   await cluster.query('primary', 'create table notes (id int primary key); insert into notes values (0)')
   await cluster.caughtUp()
   stopFlushing = await keepFlushing(cluster.url('primary'))
+  proxies = await Promise.all([startProxy(), startProxy()])
+})
+
+function startProxy(more?: { readonly useReplicas: boolean }): Promise<RunningProxy> {
   const limits = { pollTimeoutMs: 60_000, connectTimeoutMs: 60_000, loginTimeoutMs: 60_000 }
   const options = { nodes: cluster.urls, port: 0, secret: SECRET, waitForCatalog: true, logger: { warn() {} }, ...limits }
-  proxies = await Promise.all([openProxy(options), openProxy(options)])
-})
+  return openProxy({ ...options, ...more })
+}
 
 afterAll(async () => {
   for (const child of children) child.kill('SIGKILL')
@@ -500,6 +504,16 @@ for (const framework of FRAMEWORKS) {
       const response = await fetch(`${app}/steps/${++lastId}?do=transaction`, { method: 'POST' })
       expect([response.status, ...tokensOf(response)]).toEqual([200])
       expect(await statusOf(`${app}/notes/${lastId}?says=X-Page`)).toBe(200)
+    })
+
+    test('it keeps working if PgBouncer in transaction mode leads to a proxy in a dry run', async ({ skip }) => {
+      await appsOr(skip)
+      skip(pgBouncerMissing !== undefined, pgBouncerMissing)
+      const proxy = await startProxy({ useReplicas: false })
+      onTestFinished(() => proxy.close())
+      const app = await appBehindPgBouncer({}, undefined, proxy.url)
+
+      expect(await new Browser().read(app, 0)).toBe('found on the primary')
     })
 
     if (pgBouncerTracksParameters()) {
