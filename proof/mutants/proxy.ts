@@ -56,7 +56,13 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
       'begin-not-handed-over',
       'if (transaction.isAhead) await',
       'if (false) await',
-      conversation('a transaction that reads, writes and rolls back'),
+      sameAnswers("the proxy's own statements if the deferred BEGIN fails, the write behind it does not run"),
+    ],
+    [
+      'now-later-than-read',
+      'needsStartTime(this.#client) &&',
+      'false &&',
+      routing('a transaction has a now() that is earlier than every row that its reads missed: begin'),
     ],
     [
       'write-after-failed-begin',
@@ -201,6 +207,12 @@ export const PROXY_MUTANTS: readonly SourceMutant[] = [
       'prepared && writes !== undefined ?',
       'false ?',
       absent('a statement that only a replica has keeps its literals if its table was locked during a SET: in a transaction'),
+    ],
+    [
+      'failed-copy-aborts-transaction',
+      'isInTransaction = primary.status !== STATUS.idle',
+      'isInTransaction = false',
+      absent('a statement that only a replica has spares a transaction that has read'),
     ],
     ['primary-never-catches-up', 'this.#away.size > 0', 'false', absent('a statement that only a replica has is listed')],
   ]),

@@ -20,8 +20,8 @@
  *   Statements and reloads only say when to ask again. No view lists custom settings, so the analysis
  *   of each read names them. A session's answer counts again when the same SETs follow the same values
  *   (`client/state/earlier-answers.ts`).
- * - **A transaction that has only read can move** (`client/state/transaction.ts`). BEGIN is deferred until
- *   the primary must run a statement, and its answer is awaited. Local settings are made on the
+ * - **A transaction that has only read can move** (`client/state/transaction.ts`). The primary gets the BEGIN
+ *   before the first read, which fixes `now()`, and its answer is awaited. Local settings are made on the
  *   primary and asked for there. Carrying them would spare the primary four small statements, but
  *   PostGraphile computes their names, and those cannot be listed later.
  * - **A read is prepared where it runs** (`client/state/prepared-statements.ts`), behind the client's fence. A

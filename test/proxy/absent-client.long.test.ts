@@ -108,6 +108,7 @@ describe('a statement that only a replica has', () => {
   const bind = (name: string) => [...run(name, '1'), SYNC]
   const write = extended('insert into notes values (1)')
   const pin = [query('begin isolation level repeatable read')]
+  const begun = [[query('begin')], [query(READ)]]
   const LOSE = "select pg_terminate_backend(pid) from pg_stat_activity where query like 'select * from items%'"
 
   test.each<[string, string, string, Trips]>([
@@ -120,6 +121,8 @@ describe('a statement that only a replica has', () => {
     ['fails its whole request', 's', 'alter table items add m int', [[...write, ...bind('s')], [query('table notes')]]],
     ['fails its transaction', 's', 'alter table items add m int', [pin, bind('s'), bind('s'), [query('commit')]]],
     ['fails alone without its table', 's', 'drop table items', [[query('select 1')], bind('s'), pin, [query('deallocate s')]]],
+    ['is run by EXECUTE after a replica read', 's', '', [...begun, [query('execute s(1)')], [query('commit')]]],
+    ['spares a transaction that has read', 's', 'drop table items', [...begun, [...write, SYNC], [query('rollback')]]],
     ['outlives its connection there', 's', LOSE, [bind('s'), pin, bind('s')]],
   ])('%s', async (_, name, change, trips) => {
     await freshItems()

@@ -13,7 +13,7 @@ import { describePortal, describeStatement, extended, fetchRows, RawClient, run 
 
 const SCHEMA = `
   CREATE TABLE three AS SELECT generate_series(1, 3) AS n; CREATE TABLE notes (n int); CREATE TABLE loaded (n int);
-  CREATE TABLE growing AS SELECT 1 AS a; CREATE TABLE busy (n int);
+  CREATE TABLE growing AS SELECT 1 AS a; CREATE TABLE busy (n int); CREATE TABLE changes (at timestamptz);
   CREATE TABLE secrets (tenant text); INSERT INTO secrets VALUES ('ann'), ('bob');
   ALTER TABLE secrets ENABLE ROW LEVEL SECURITY;
   CREATE POLICY own ON secrets USING (tenant = current_setting('app.tenant', true));
@@ -466,6 +466,31 @@ describe('a transaction', () => {
     expect(await client.value(SECRETS)).toBe('ann')
   })
 
+  test.each(['begin', 'begin read only'])('has a now() that is earlier than every row that its reads missed: %s', async begin => {
+    const client = await connect()
+    await expect.poll(() => client.read('select count(*) from changes')).toContain('replica')
+    await client.value(begin)
+    expect(await client.read('select count(*) from changes')).toContain('replica')
+    const [missed] = await cluster.query('primary', 'insert into changes values (now()) returning at::text')
+    expect(await client.value(`select now() < '${missed!.at}'`)).toBe('t')
+  })
+
+  test.each([
+    ['latest', 'begin', 'idle in transaction'],
+    ['eventual', 'begin', 'idle in transaction'],
+    ['eventual', 'begin read only', 'idle'],
+  ])('with %s, "%s" and a replica read leave the primary %s, without a snapshot', async (guarantee, begin, state) => {
+    const client = await connect({ 'tidemark.guarantee': guarantee })
+    const activity = () =>
+      cluster.query('primary', 'select state, backend_xmin from pg_stat_activity where pid = $1', [client.server.processId])
+    await expect.poll(() => client.read(READ)).toBe('3 from the replica')
+    await client.value(begin)
+    expect(await client.read(READ)).toBe('3 from the replica')
+    await expect.poll(activity).toEqual([{ state, backend_xmin: null }])
+    expect(await client.query('commit')).toEqual(['C COMMIT', 'Z I'])
+    await expect.poll(activity).toEqual([{ state: 'idle', backend_xmin: null }])
+  })
+
   test('begins on the primary if BEGIN is not deferred', async () => {
     const client = await RawClient.open(hasty.url, { 'tidemark.guarantee': 'eventual' })
     await client.value('begin read only')
@@ -569,7 +594,8 @@ test.each(['', 'begin'])('a session that an operator ends is ended for the clien
 test.each(['commit', 'rollback'])('%s does not succeed in a session that an operator has ended a moment ago', async end => {
   const client = await connect()
   const { processId } = client.server
-  for (const text of ['begin', READ]) await client.value(text)
+  // After a read, the primary would have the transaction, and would answer itself.
+  await client.value('begin')
   // The process has its signal, but cannot tell anybody yet.
   process.kill(processId, 'SIGSTOP')
   try {

@@ -66,14 +66,15 @@ export function runLocally(step: WireStep, client: Client, last: () => string): 
  * Pools check a connection with an empty query, often before each page. A session that may hold locks asks whether it still
  * has them, and only the primary can say that. It also gets the extended protocol's form, whose portal may be used again.
  */
-function mayAnswerPing({ heartbeat, servers, state }: Client): boolean {
-  return servers.primary!.status === STATUS.idle && heartbeat.isAlive && !state.hasUnlisted
+function mayAnswerPing({ heartbeat, servers, state, transaction }: Client): boolean {
+  return transaction.hasNoWorkOn(servers.primary!) && heartbeat.isAlive && !state.hasUnlisted
 }
 
-/** A transaction that is open on the primary sees the statement itself, if the primary can run it. */
-function deallocate(name: string, { statements, servers }: Client): Result | undefined {
-  const { status, expected } = servers.primary!
-  if (statements.get(name) === undefined || (status !== STATUS.idle && expected.prepared.has(name))) return undefined
+/** A transaction that has work on the primary sees the statement itself, if the primary can run it. */
+function deallocate(name: string, { statements, servers, transaction }: Client): Result | undefined {
+  const primary = servers.primary!
+  const isForPrimary = !transaction.hasNoWorkOn(primary) && primary.expected.prepared.has(name)
+  if (statements.get(name) === undefined || isForPrimary) return undefined
   statements.forget(name)
   return { tag: 'DEALLOCATE' }
 }

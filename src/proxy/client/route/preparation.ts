@@ -32,11 +32,11 @@ export const onlyCloses = (request: Request, { statements }: Client): boolean =>
   request.length > 1 && request.every(step => isEnd(step) || (step.type === FRONT.close && statements.get(step.name!)))
 
 /**
- * For a request that only prepares: whether the primary can do without it. In a transaction that is open there, a copy
+ * For a request that only prepares: whether the primary can do without it. Once a transaction has work there, a copy
  * that fails would abort the transaction. And only the primary knows the names that PREPARE has taken.
  */
-export function mayPrepareAway(request: Request, { servers, statements }: Client): boolean {
-  if (servers.primary!.status !== STATUS.idle || statements.usesSql || !request.some(({ shape }) => shape)) return false
+export function mayPrepareAway(request: Request, { servers, statements, transaction }: Client): boolean {
+  if (!transaction.hasNoWorkOn(servers.primary!) || statements.usesSql || !request.some(({ shape }) => shape)) return false
   return !request.some(({ type, name }) => type === FRONT.parse && name && statements.get(name))
 }
 

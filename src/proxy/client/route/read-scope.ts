@@ -28,6 +28,19 @@ export function knowsOtherTimeline({ history }: Session, { context }: Client): b
   return someTimeline(history, timeline => !isPresent(timeline, context.database.cluster))
 }
 
+/**
+ * Whether the primary must get the deferred BEGIN before the next read on a replica. A read-only transaction with a weaker
+ * guarantee than `latest` may miss commits from before its `now()` in any case, so it spares the primary that work.
+ */
+export function needsStartTime(client: Client): boolean {
+  const { transaction } = client
+  if (!transaction.lacksStart) return false
+  if (transaction.mayWrite) return true
+
+  const requested = requestedGuarantee(client)
+  return (typeof requested === 'object' ? requested.needsOf().guarantee : requested) === 'latest'
+}
+
 /** What the client has asked for, or more if its transaction needs more. */
 export function scopeOf(client: Client): ReadScope {
   const { context, transaction } = client

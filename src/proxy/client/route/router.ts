@@ -30,7 +30,7 @@ import { because, chooseDestination, type Destination, type Obstacle, type Pendi
 import { awaitsSettings, cursorQueryOf } from './plain-cursor.js'
 import { onlyCloses, onlyPrepares, preparingSteps, withSync } from './preparation.js'
 import { type Fallback, noteOnPrimary, startsStatement } from './primary-request.js'
-import { requestedGuarantee } from './read-scope.js'
+import { needsStartTime, requestedGuarantee } from './read-scope.js'
 import { type ReadEnd, ReplicaRead } from './replica-read.js'
 import type { RequestLog } from './request-log.js'
 
@@ -265,6 +265,7 @@ export class Router {
 
     const canStart = isDecided && refreshing === undefined && state.settings !== undefined && !primary.isClosed
     if (canStart) {
+      if (this.#mustBeginFirst(request)) return this.#begin(request, primary)
       if (this.#startRead(request, primary, destination.settings, onPrimary)) context.fastPath.reads++
       return UNDER_WAY
     }
@@ -282,10 +283,21 @@ export class Router {
 
     const canStart = state.settings !== undefined && this.#current === 'waiting' && !primary.isClosed
     if (!canStart) return this.#afterWait(request, primary, NO_SETTINGS, () => onPrimary(NO_SETTINGS))
+    if (this.#mustBeginFirst(request)) return this.#begin(request, primary)
 
     heartbeat.noteActivity()
     this.#startRead(request, primary, found.settings, onPrimary)
     return UNDER_WAY
+  }
+
+  #mustBeginFirst(request: Request): boolean {
+    return needsStartTime(this.#client) && !onlyPrepares(request)
+  }
+
+  /** Fixes the transaction's `now()` on the primary, and then has the read routed again. */
+  #begin(request: Request, primary: ServerConnection): Routed {
+    const resume = (error: unknown) => this.#afterWait(request, primary, error, () => request)
+    return this.#client.transaction.start(primary).then(resume, resume)
   }
 
   /** Returns as {@link ReplicaRead.start} does. `names`: the settings that the request reads. */
@@ -376,7 +388,7 @@ export class Router {
 
     // The primary first gets the prepared statements that it lacks, unless a pooler's DISCARD ALL would drop them at once.
     const discards = request.length === 1 && request[0]!.shape?.resets === 'all' && !transaction.isAhead
-    const catchesUp = statements.isAhead && !discards && primary.status === STATUS.idle && !primary.expected.isOpen
+    const catchesUp = statements.isAhead && !discards && transaction.hasNoWorkOn(primary) && !primary.expected.isOpen
     const checksLoss = !why.isCounted && !primary.expected.isOpen && mayMissLostWrite(request, this.#client)
     if ((catchesUp || checksLoss) && !primary.isQuiet) return request
 

@@ -15,7 +15,7 @@
 import type { ServerConnection } from '../../backend/server-connection.js'
 import { type Prepared, WireStep } from '../../backend/step.js'
 import * as wire from '../../wire/index.js'
-import { FRONT } from '../../wire/index.js'
+import { FRONT, STATUS } from '../../wire/index.js'
 import { OWN_STATEMENT } from './prepared-query.js'
 import type { Request } from './request-reader.js'
 import { DIALECT, type Values } from './settings.js'
@@ -145,17 +145,23 @@ export class PreparedStatements {
   }
 
   /**
-   * Gives the idle primary the statements that only replicas have. Never rejects. A migration may have broken a statement,
-   * or may lock its table. That must not fail or delay the client's other statements, so its next use retries.
+   * Gives the quiet primary the statements that only replicas have. Never rejects. A migration may have broken a statement,
+   * or may lock its table. That must not fail or delay the client's other statements, so its next use retries. In a
+   * transaction, each copy is rolled back to a savepoint, which undoes an error and keeps a prepared statement.
    */
   async handOver(primary: ServerConnection): Promise<void> {
-    const copies = [...this.#away].map(name => {
+    const isInTransaction = primary.status !== STATUS.idle
+    const answers: Promise<unknown>[] = []
+    for (const name of this.#away) {
       const prepared = this.#known.get(name)!
       const settings = { ...this.#readBy.get(prepared), lock_timeout: '1ms' }
-      return primary.perform([...copyOf(name, prepared, settings), WireStep.hidden(wire.SYNC)])
-    })
+      if (isInTransaction) answers.push(primary.query('savepoint tidemark'))
+      answers.push(primary.perform([...copyOf(name, prepared, settings), WireStep.hidden(wire.SYNC)]))
+      if (isInTransaction) answers.push(primary.query('rollback to tidemark;release tidemark'))
+    }
+
     this.#away.clear()
-    await Promise.allSettled(copies)
+    await Promise.allSettled(answers)
   }
 
   /** Takes back what a replica has made of the request's statements, since the client does not get that answer. */

@@ -2,9 +2,14 @@
  * Under READ COMMITTED each statement has its own snapshot. So while a transaction has only read, each read may run on
  * any server that has all that the transaction has seen.
  *
- * Many drivers send BEGIN before every read, so the proxy answers BEGIN itself. The first statement that the primary
- * must run takes the BEGIN along. The proxy waits for the answer to that BEGIN: if it failed, a write behind it would
- * commit alone.
+ * Many drivers send BEGIN before every read, so the proxy answers BEGIN itself. It sends the BEGIN before the first statement
+ * that the primary must run, and waits for the answer: if the BEGIN failed, a write behind it would commit alone.
+ *
+ * **The danger.** `now()` is the time at which the primary got the BEGIN. If that came after a replica's read, a job that
+ * reads changes and stores `now()` as its cursor would skip the rows that were committed in between.
+ *
+ * **The rule.** The primary answers the BEGIN before the first read gets its fence (`start`), so the read sees every commit
+ * that its guarantee covers at `now()`. Between statements, that transaction holds no snapshot.
  */
 
 import { Bookmark } from '../../../core/session/bookmark.js'
@@ -21,7 +26,7 @@ const MAX_MODE_CHARACTERS = 200
 
 /**
  * - `primary`: the primary's status is the truth. There is no transaction, or it is pinned there.
- * - `deferred`: only the client has begun it.
+ * - `deferred`: the primary has run none of its statements. It has at most the BEGIN, from `start`.
  * - `movable`: it is open on the primary, and has only read and made settings there.
  * - `failed`: the client has seen an error that the primary knows nothing of.
  */
@@ -32,6 +37,8 @@ export class Transaction {
   /** What it has seen, while it can move. */
   bookmark: Bookmark | undefined
   #hasRead = false
+  /** Whether the primary has the BEGIN from {@link start}, and {@link handOver} is still to come. */
+  #isStarted = false
   #begin = ''
   /** Those of the BEGIN, and then those of each SET TRANSACTION that belongs to it. The last of a kind holds. */
   #modes = ''
@@ -54,6 +61,16 @@ export class Transaction {
   /** Whether {@link handOver} must come before a statement on the primary. */
   get isAhead(): boolean {
     return this.phase === 'deferred' || this.phase === 'failed' || this.#portal !== undefined
+  }
+
+  /** Whether only the client has begun it, so that `now()` has no value yet. */
+  get lacksStart(): boolean {
+    return this.phase === 'deferred' && !this.#isStarted
+  }
+
+  /** Whether the primary has no transaction, or one that only keeps the start time. */
+  hasNoWorkOn({ status }: ServerConnection): boolean {
+    return status === STATUS.idle || (this.#isStarted && status === STATUS.inTransaction)
   }
 
   /** The status that the client is to see, given the primary's. */
@@ -80,6 +97,13 @@ export class Transaction {
     return true
   }
 
+  /** Gives the primary the BEGIN, before a read that replaces the unnamed portal. Rejects as {@link handOver} does. */
+  async start(primary: ServerConnection): Promise<void> {
+    this.#portal = undefined
+    await primary.query(this.#begin + AFTER_READS)
+    this.#isStarted = this.#hasRead = true
+  }
+
   /** The proxy has answered the statement of `steps`, which has replaced the unnamed portal unless it was empty. */
   noteAnswered(steps: Request): void {
     const shape = steps.at(-1)?.shape
@@ -103,6 +127,7 @@ export class Transaction {
   /** The transaction has ended, or stays on the primary from now on. */
   leave(): void {
     this.phase = 'primary'
+    this.#isStarted = false
     this.bookmark = this.#portal = undefined
   }
 
@@ -124,10 +149,11 @@ export class Transaction {
     const next = request.find(({ type, portal }) => portal === '' || type === FRONT.query)?.type
     const kept = next === FRONT.bind || next === FRONT.query ? undefined : portal
     const isOfBegin = kept?.shape?.text === this.#begin
-    if (this.phase === 'deferred') {
+    if (this.lacksStart) {
       await (isOfBegin ? primary.perform(emptied(kept)) : primary.query(this.#begin + (this.#hasRead ? AFTER_READS : '')))
     }
     this.phase = 'movable'
+    this.#isStarted = false
     if (kept === undefined || isOfBegin) return
 
     if (kept.shape?.modes === undefined) this.leave()
