@@ -11,7 +11,7 @@ import { PoolRequests } from '../../src/engines/postgres/pool/pool-requests.js'
 import { primary } from '../../src/index.js'
 import { attach } from '../../src/orm/knex/index.js'
 import { PATIENCE_MS } from '../support/patience.js'
-import { expectOnReplica, inSession, useServers } from './servers.js'
+import { expectOnReplica, inSession, newId, useServers } from './servers.js'
 
 const require = createRequire(import.meta.url)
 const TENANT = "SELECT current_setting('app.tenant', true) AS tenant"
@@ -90,7 +90,9 @@ describe.each(['knex2', 'knex'])('%s', name => {
     const checkoutsOf = (work: () => PromiseLike<unknown>) => checkoutsIn(() => inSession(db, work))
     const withLateTimeout = orm('here').on('start', (builder: Knex.QueryBuilder) => void builder.timeout(PATIENCE_MS))
 
-    expect(await checkoutsOf(() => orm.raw("UPDATE notes SET id = length(set_config('app.tenant', 'a', false)) WHERE false"))).toBe(1)
+    expect(
+      await checkoutsOf(() => orm.raw("UPDATE notes SET id = length(set_config('app.tenant', 'a', false)) WHERE false")),
+    ).toBe(1)
     expect(await checkoutsOf(() => orm.raw('SELECT pg_advisory_xact_lock(1)'))).toBe(1)
     expect(await checkoutsOf(() => orm('here').timeout(PATIENCE_MS))).toBe(1)
     expect(await checkoutsOf(() => withLateTimeout)).toBe(1)
@@ -172,6 +174,33 @@ describe.each(['knex2', 'knex'])('%s', name => {
     await orm.destroy()
 
     expect(await reading).toHaveLength(1)
+  })
+
+  test('db.close() waits for writes that have no connection yet', async () => {
+    const orm = create()
+    const db = await attach(orm, servers.options({ pool: { max: 2 } }))
+    const held = [await orm.transaction(), await orm.transaction()]
+    const ids = Array.from({ length: 4 }, newId)
+
+    const writing = Promise.allSettled(ids.map(id => inSession(db, () => orm('notes').insert({ id }))))
+    await expect.poll(() => orm.client.pool.numPendingAcquires()).toBe(ids.length)
+    await Promise.all([db.close(), ...held.map(transaction => transaction.commit())])
+
+    expect((await writing).map(({ status }) => status)).toEqual(ids.map(() => 'fulfilled'))
+  })
+
+  test('a write keeps the values that Knex has passed to the driver', async () => {
+    const orm = create()
+    const db = await attach(orm, servers.options({ pool: { max: 2 } }))
+    const held = [await orm.transaction(), await orm.transaction()]
+    const bytes = Buffer.from('old')
+
+    const writing = inSession(db, () => orm.raw('INSERT INTO notes VALUES (?) RETURNING ?::bytea AS bytes', [newId(), bytes]))
+    await expect.poll(() => orm.client.pool.numPendingAcquires()).toBe(1)
+    bytes.write('new')
+    for (const transaction of held) await transaction.commit()
+
+    expect(String((await writing).rows[0].bytes)).toBe('old')
   })
 
   test("without a session, a failed login keeps the driver's message", async () => {

@@ -28,11 +28,13 @@ export class DeferredClient {
   /** The real client, if one has been checked out. */
   client: pg.PoolClient | undefined
   readonly #requests: Requests
+  readonly #onRelease: () => void
   #checkingOut: Promise<pg.PoolClient> | undefined
   #isUsed = false
 
-  constructor(requests: Requests) {
+  constructor(requests: Requests, onRelease: () => void) {
     this.#requests = requests
+    this.#onRelease = onRelease
   }
 
   query(input: QueryInput, ...others: unknown[]): Promise<pg.QueryResult> | undefined {
@@ -55,6 +57,7 @@ export class DeferredClient {
   }
 
   release(discard: boolean): void {
+    this.#onRelease()
     if (this.client !== undefined) this.client.release(discard)
     else this.#checkingOut?.then(client => client.release(discard)).catch(() => {})
   }
