@@ -53,7 +53,7 @@ describe('with a round trip of 2 ms to each server', () => {
     const before = db.core.stats().reads
     await work()
     const after = db.core.stats().reads
-    return ((after.onPrimary.behind ?? 0) - (before.onPrimary.behind ?? 0)) / (after.total - before.total)
+    return ((after.byRung.primary ?? 0) - (before.byRung.primary ?? 0)) / (after.total - before.total)
   }
 
   test.each(Object.entries(CALLERS))('the position queries of %s do not add up either', async (_name, callerIn) => {
@@ -62,6 +62,17 @@ describe('with a round trip of 2 ms to each server', () => {
     const world = await remoteWorld()
 
     expect(await timeOf(world, 300, callerIn(world))).toBeLessThan(1.8 * plainMs)
+  })
+
+  test('a read that skips its query is no fallback, so it raises no alert about lag', async () => {
+    const world = await remoteWorld({}, 60_000)
+    const before = world.db.core.stats().reads
+
+    await timeOf(world, 300, () => world.db.readLatest(['k']))
+
+    const after = world.db.core.stats().reads
+    expect(after.onPrimary.requested).toBeGreaterThan(50)
+    expect(after.fallbacks).toEqual(before.fallbacks)
   })
 
   test('a chain that works between its reads keeps the replica', async () => {

@@ -51,10 +51,13 @@ export type Fence = FenceKind & {
   readonly incarnations?: ReadonlyMap<Node, string | undefined> | undefined
 }
 
+/** `quicker`: a replica might have served, but a chain of reads has no time to find out. That is no fallback. */
+export type WhyPrimary = 'behind' | 'no-primary' | 'uncertain' | 'quicker'
+
 type FenceKind =
   | { readonly kind: 'none' }
   | { readonly kind: 'at'; readonly lineage: string; readonly offset: bigint; readonly others?: Position | undefined }
-  | { readonly kind: 'primary'; readonly position?: Position; readonly because?: 'behind' | 'no-primary' | 'uncertain' }
+  | { readonly kind: 'primary'; readonly position?: Position; readonly because?: WhyPrimary }
   | { readonly kind: 'possibly-lost'; readonly position: Position; readonly verdict: Verdict }
 
 /** Every healthy node satisfies this fence. */

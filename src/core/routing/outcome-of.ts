@@ -97,7 +97,8 @@ function fallbackReason(walk: Walk, node: Node | undefined, rung: Rung, cluster:
   for (let before = 0; before < index; before++) spared ||= !usesOnlyPrimary(ladder[before]!)
   if (!spared) return undefined
   if (needsPrimary) return 'needs-primary'
-  if (fence.kind === 'primary' && fence.because !== 'behind') return fence.because ?? 'uncertain'
+  if (fence.kind === 'primary' && fence.because !== 'behind')
+    return fence.because === 'quicker' ? undefined : (fence.because ?? 'uncertain')
   if (fence.kind === 'possibly-lost') return 'possibly-lost'
 
   const isLeft = (node: Node) => node.usable && node.role !== 'primary' && excluded?.has(node) !== true
