@@ -69,6 +69,12 @@ describe.each(['knex2', 'knex'])('%s', name => {
     expect(await orm('here')).toEqual([{ node: 'primary' }])
   })
 
+  test('nor does one without a session, while the primary has an idle connection', async () => {
+    const { orm } = await attached()
+
+    await expect.poll(() => checkoutsIn(() => orm('here'))).toBe(0)
+  })
+
   test('a single write needs no checked-out client, and its session sees it', async () => {
     const { orm, db } = await attached()
     const writes = [
