@@ -127,28 +127,6 @@ describe('pace', () => {
     expect((await world.pollsWithin('r1', 1_000)).length).toBeLessThanOrEqual(4)
   })
 
-  test('not long before a replica with a steady delay is expected to catch up', async () => {
-    const world = new World()
-    await world.start()
-    const pollsForWrite = async (offset: number, delayMs: number) => {
-      world.cluster.primaryAt(T1, BigInt(offset), world.clock.now())
-      world.clock.setTimer(() => world.positions.set('r1', offset), delayMs)
-      const waited = world.room.wait(T1, BigInt(offset), 100)
-      const polled = await world.pollsWithin('r1', 60)
-      expect(await waited).toBe('caught-up')
-      return polled
-    }
-
-    const unknown = await pollsForWrite(200, 30)
-    const known = await pollsForWrite(300, 30)
-    expect(known.length).toBeLessThan(unknown.length * 0.6)
-    expect(known.at(-1)).toBeLessThanOrEqual(30 + 2 * ROUND_TRIP_MS)
-
-    // The delay is over. One wait is a little late, and the next is not.
-    expect(await pollsForWrite(400, 0)).toEqual([8])
-    expect(await pollsForWrite(500, 0)).toEqual([ROUND_TRIP_MS])
-  })
-
   test('moderate for the primary: no read waits for it, but it shows how far the others are behind', async () => {
     const world = new World()
     await world.start()

@@ -3,8 +3,7 @@
  *
  * How soon a node is asked again depends on who needs the answer:
  *
- * - A read waits for a replica: shortly before the replica is expected to catch up, and from then on once per round trip, or
- *   after a small part of the replication delay if that is more.
+ * - A read waits for a replica: after one round trip, or after a small part of the replication delay if that is more.
  * - The primary has served a read because no replica was known to have the user's write: soon, but only once.
  *   The user often reads again. And a replica that is rarely asked seems slower than it is.
  * - A replica lacks a commit that this process knows of: several times a second, since the user who wrote it will
@@ -55,14 +54,7 @@ const MAX_URGENT_PAUSE_MS = 20
  * for the whole delay anyway, so it does not notice such a pause.
  */
 const PART_OF_LAG = 1 / 32
-/**
- * Polls long before the expected end of a wait would all be in vain, so the pause covers this part of the expected time. If the
- * replica was quicker, that one answer lowers the estimate.
- */
-const PART_OF_EXPECTED_WAIT = 3 / 4
-/** After a spike the estimate is far too high, which must not delay one wait by more than this. */
-const MAX_EXPECTED_PAUSE_MS = 8
-/** The part of the delay after the primary has served a read because no replica was known to have the write. Nobody waits then. */
+/** The same after the primary has served a read because no replica was known to have the write. Nobody waits then. */
 const PART_OF_LAG_WHEN_MISSED = 1 / 2
 /** That pause grows by this many round trips for each further statement in progress. A poll costs as much as several reads. */
 const ROUND_TRIPS_PER_STATEMENT = 4
@@ -410,7 +402,7 @@ class Poller {
   }
 
   #pauseMs(): number {
-    const { clock, cluster, waitingRoom, pollIntervalMs } = this.#context
+    const { cluster, waitingRoom, pollIntervalMs } = this.#context
     const node = this.node
     // A server was promoted, and the next answer of the old primary decides between them.
     if (cluster.isContested) return Math.min(MAX_URGENT_PAUSE_MS, pollIntervalMs)
@@ -423,10 +415,8 @@ class Poller {
     const { role, load } = node
     const { latencyMs } = node.health
     const { lagMs } = node.replay
-    if (role === 'replica' && waitingRoom.needs(node)) {
-      const inVainMs = Math.min(MAX_EXPECTED_PAUSE_MS, waitingRoom.soonestEndMs(node, clock.now()) * PART_OF_EXPECTED_WAIT)
-      return Math.min(MAX_URGENT_PAUSE_MS, Math.max(MIN_PAUSE_MS, latencyMs, lagMs * PART_OF_LAG, inVainMs))
-    }
+    if (role === 'replica' && waitingRoom.needs(node))
+      return Math.min(MAX_URGENT_PAUSE_MS, Math.max(MIN_PAUSE_MS, latencyMs, lagMs * PART_OF_LAG))
     if (load.isMissed && role === 'replica') {
       // In a busy process some read misses a replica all the time. The polls must not take the requests' time.
       const busyMs = latencyMs * (1 + ROUND_TRIPS_PER_STATEMENT * Math.max(0, inFlightOn(cluster.nodes) - 1))

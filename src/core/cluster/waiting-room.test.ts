@@ -82,18 +82,16 @@ describe('waking', () => {
     expect(log).toEqual(['10 caught-up'])
   })
 
-  test('onNeeded is called only for the first wait, which may end soonest, and for the last, which a replica may lack', () => {
+  test('onNeeded is called only for an offset beyond all waits, which a replica may lack', () => {
     const { enter, room, apply } = open()
     let called = 0
     room.onNeeded = () => called++
-    enter(12)
-    enter(10)
-    expect(called).toBe(2)
     enter(11)
-    expect(called).toBe(2)
+    enter(10)
+    expect(called).toBe(1)
     apply('r1', 50)
     enter(60)
-    expect(called).toBe(3)
+    expect(called).toBe(2)
   })
 })
 

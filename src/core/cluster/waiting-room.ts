@@ -71,16 +71,6 @@ export class WaitingRoom {
     return false
   }
 
-  /** In how many milliseconds this replica is expected to have the position of the first wait that it can end. */
-  soonestEndMs(node: Node, now: number): number {
-    let soonestMs = Number.POSITIVE_INFINITY
-    for (const { timeline, target, heap } of this.#queues.values()) {
-      if (target.includes?.(node) === false) continue
-      soonestMs = Math.min(soonestMs, this.#cluster.expectedWaitMs(node, timeline, heap.top!.offset, now))
-    }
-    return soonestMs
-  }
-
   /**
    * Waits until `target` has applied `timeline` up to `offset`, but at most `budgetMs`. Default target: any
    * usable replica. Rejects only when `signal` aborts. Does not check whether the offset is reached already: then the
@@ -110,10 +100,9 @@ export class WaitingRoom {
       }
       signal?.addEventListener('abort', onAbort, { once: true })
       this.#waits.add(wait)
-
-      const isLast = offset > wait.queue.greatest
-      if (isLast) wait.queue.greatest = offset
-      if (isLast || wait === wait.queue.heap.top) this.onNeeded()
+      if (offset <= wait.queue.greatest) return
+      wait.queue.greatest = offset
+      this.onNeeded()
     })
   }
 
