@@ -1,6 +1,6 @@
 /** What the benchmark and its program tell each other. */
 
-export const ROW_NAMES = ['read', 'idleRead', 'clientRead', 'write', 'transaction', 'request', 'poll'] as const
+export const ROW_NAMES = ['defaultRead', 'read', 'idleRead', 'clientRead', 'write', 'transaction', 'request', 'poll'] as const
 export type RowName = (typeof ROW_NAMES)[number]
 
 export interface Arguments {

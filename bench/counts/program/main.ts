@@ -6,7 +6,7 @@ import type { Subject } from './subjects.js'
 
 // V8 counts reliably only in code that is loaded after the counter has started.
 const { advance, stopTime, untilAnswered } = await import('./stepped-time.js')
-const { openPool, openSite, outsideWriter, POLL_INTERVAL_MS, ROUTES } = await import('./subjects.js')
+const { openDefault, openPool, openSite, outsideWriter, POLL_INTERVAL_MS, ROUTES } = await import('./subjects.js')
 
 interface Row {
   open(): Promise<Subject>
@@ -27,6 +27,7 @@ const args: Arguments = JSON.parse(process.argv[2]!)
 const moveLog = outsideWriter(args)
 
 const ROWS: Readonly<Record<RowName, Row>> = {
+  defaultRead: { open: () => openDefault(args), batchSize: 20, readsFromReplica: true },
   read: { open: () => openPool('read', args), batchSize: 40, readsFromReplica: true },
   idleRead: { open: () => openPool('read', args), batchSize: 1, readsFromReplica: true },
   clientRead: { open: () => openPool('clientRead', args), batchSize: 20, readsFromReplica: true },

@@ -43,6 +43,17 @@ export async function openPool(name: keyof typeof OPERATIONS, { primary, replica
   return { db, run: () => db.session().run(() => run(db.pool)) }
 }
 
+/** A read with the default guarantee, and no session. The guarantee is named, because older builds have another default. */
+export async function openDefault(args: Arguments): Promise<Subject> {
+  if (args.isPlain) return openPool('read', args)
+
+  const [, run] = OPERATIONS.read as Operation
+  const { secret: _, ...options } = OPTIONS
+  const pool = { ...POOL, idleTimeoutMillis: HOUR_MS }
+  const db = await tidemark({ primary: args.primary, replicas: [args.replica], pool, ...options, guarantee: 'latest' })
+  return { db, run: () => run(db.pool) }
+}
+
 export async function openSite({ primary, replica, isPlain }: Arguments): Promise<Subject> {
   // Loading these takes longer than counting the other rows.
   const { default: knex } = await import('knex')
