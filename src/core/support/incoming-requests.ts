@@ -1,14 +1,26 @@
 /** Tells the requests of this process's HTTP servers apart without any middleware, by the event that `node:http` publishes. */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
+import type { IncomingMessage } from 'node:http'
 
 /** Published just before a server calls its listeners, which therefore inherit the context that is entered here. */
 const REQUEST_START = 'http.server.request.start'
 
 export class IncomingRequests {
   readonly #storage = new AsyncLocalStorage<object>()
-  readonly #onStart = (): void => this.#storage.enterWith({})
   #state: 'new' | 'watching' | 'closed' = 'new'
+
+  readonly #onStart = (message: unknown): void => {
+    const identity = {}
+    const enter = (): void => {
+      if (this.#state === 'watching') this.#storage.enterWith(identity)
+    }
+
+    enter()
+    // A handler may go on when it has the body. From Node 24 on, that event has the connection's context.
+    const { request } = message as { readonly request: IncomingMessage }
+    request.on('end', enter)
+  }
 
   /**
    * One object for all work that a request has started, or `undefined` for other work. Requests count only from the first call

@@ -1,0 +1,31 @@
+import { once } from 'node:events'
+import { createServer, request } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { expect, onTestFinished, test } from 'vitest'
+import { IncomingRequests } from './incoming-requests.js'
+
+test('a request goes on in the listener of its `end`, also if its body comes late', async () => {
+  const requests = new IncomingRequests()
+  onTestFinished(() => requests.close())
+  expect(requests.current()).toBeUndefined()
+
+  const seen: (object | undefined)[] = []
+  await using server = createServer((incoming, response) => {
+    seen.push(requests.current())
+    incoming.resume().on('end', () => {
+      seen.push(requests.current())
+      response.end()
+    })
+    response.flushHeaders()
+  })
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+
+  const outgoing = request({ host: '127.0.0.1', port: (server.address() as AddressInfo).port, method: 'POST', agent: false })
+  outgoing.flushHeaders()
+  const [answer] = await once(outgoing, 'response')
+  outgoing.end('body')
+  await once(answer.resume(), 'end')
+
+  expect(seen[0]).toBeDefined()
+  expect(seen[1]).toBe(seen[0])
+})
