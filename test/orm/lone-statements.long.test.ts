@@ -172,6 +172,16 @@ describeEachEngine('a lone statement', servers => {
 
   if (engine !== 'postgres') return
 
+  test("in Kysely, a hook that only repeats the connections' time zone hides no lone setting", async () => {
+    const repeated = CompiledQuery.raw("SET TIME ZONE 'Europe/Oslo'")
+    const onReserveConnection = (connection: Pick<Kysely<unknown>, 'executeQuery'>) => connection.executeQuery(repeated)
+    const orm = kyselyOn(servers, { guarantee: 'latest', pool: { options: '-c TimeZone=Europe/Oslo' } }, { onReserveConnection })
+    await sql`DELETE FROM notes WHERE false`.execute(orm)
+
+    await orm.executeQuery(repeated)
+    await expect(sql`SET ROLE pg_monitor`.execute(orm)).rejects.toMatchObject(REFUSAL)
+  })
+
   test('is refused as a query object, too', async () => {
     const db = Postgres.open({ primary: servers.cluster.url('primary'), ...servers.options() } as never)
     onTestFinished(() => db.close())

@@ -57,6 +57,14 @@ test.each([1, 2])('with %i servers, a lone SET is accepted only if connections h
   }
 })
 
+test("a lone SET of the writer's value is refused by the read pool, whose hooks may set another", async () => {
+  const { db } = await open({ pool: { options: '-c TimeZone=Europe/Oslo' } })
+  db.replica.pool.on('connect', client => void client.query("SET TIME ZONE 'Asia/Tokyo'"))
+  await db.pool.query('DELETE FROM orders')
+
+  await expect(db.replica.pool.query("SET TIME ZONE 'Europe/Oslo'")).rejects.toMatchObject({ code: 'TIDEMARK_CONFIGURATION' })
+})
+
 test.each<[string, Partial<TidemarkConfig>, string]>([
   ['a preset', { preset: 'fastest' }, 'read-your-writes'],
   ['a ladder', { ladder: [fastest()] }, 'read-your-writes'],

@@ -41,6 +41,8 @@ export class LoneCheckout<T extends SqlTypes> {
     if (this.#isRuledOut) return
 
     if (this.#statements.isOnlyForLater(text, classified)) this.last = { text, classified }
+    // A hook's SET that changes nothing must not hide the statement behind it.
+    else if (classified.statement.onlyLeavesState) this.last = undefined
     else this.ruleOut()
   }
 
