@@ -69,12 +69,6 @@ describe.each(['knex2', 'knex'])('%s', name => {
     expect(await orm('here')).toEqual([{ node: 'primary' }])
   })
 
-  test('nor does one without a session, while the primary has an idle connection', async () => {
-    const { orm } = await attached()
-
-    await expect.poll(() => checkoutsIn(() => orm('here'))).toBe(0)
-  })
-
   test('a single write needs no checked-out client, and its session sees it', async () => {
     const { orm, db } = await attached()
     const writes = [
@@ -219,6 +213,21 @@ describe.each(['knex2', 'knex'])('%s', name => {
     }
 
     await expect(orm('here')).rejects.toThrow(/^password authentication failed/)
+  })
+
+  test('without a session, statements of one tick do not count on the same idle connection', async () => {
+    let { password } = servers.login()
+    const { orm } = await attached(create({ password: () => password }))
+    await orm('here')
+    password = 'rotated'
+    const onQueryError = vi.fn()
+    orm.on('query-error', onQueryError)
+
+    const reads = await Promise.allSettled(Array.from({ length: 8 }, () => orm('here')))
+
+    const messages = reads.flatMap(read => (read.status === 'rejected' ? [read.reason.message] : []))
+    expect([...new Set(messages)]).toEqual([expect.stringMatching(/^password authentication failed/)])
+    expect(onQueryError).not.toHaveBeenCalled()
   })
 
   test('without a session, a full pool is no error of a query', async () => {
