@@ -105,8 +105,14 @@ export class Shop {
     return { ...target, primary: withPort(target.primary, link.port) }
   }
 
-  /** A statement's first runs may use the primary, while Tidemark checks the catalog. */
+  /**
+   * A statement's first runs may use the primary, while Tidemark checks the catalog. And with the short timeout of a row that
+   * silences its primary, a busy machine may have answered none of the first polls.
+   */
   async #warmUp(): Promise<void> {
+    const { db } = this.pools
+    if (db !== undefined) await until(() => db.status().every(({ usable }) => usable), `all servers answer ${nameOf(this.row)}`)
+
     const read = this.servers.slowReadUntil(0)
     for (const send of [this.report, this.pools.reader.query]) {
       await until(async () => !ranOnPrimary(await send(read)), `the replica serves ${this.kind}, ${nameOf(this.row)}`)
