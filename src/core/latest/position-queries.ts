@@ -78,7 +78,7 @@ export class PositionQueries<L extends Lease, N extends EngineNode<L>> {
     return this.#failures >= FAILING_AFTER
   }
 
-  /** Sends a query that nobody waits for, unless one is under way or the last one is recent. */
+  /** Sends a query that nobody waits for, unless one is in progress or the last one is recent. */
   retry(): void {
     if (!this.isQuerying && this.#context.clock.now() - this.queriedAt >= RETRY_MS) void this.fetch()
   }
