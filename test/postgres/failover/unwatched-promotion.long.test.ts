@@ -1,11 +1,15 @@
 /** A standby is promoted while a process is idle or has not started, by mistake or in a failover: who gets its writes? */
+import { writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import type { Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.js'
 import { grantsFor } from '../../../src/engines/postgres/server/grants.js'
+import { quorum } from '../../../src/index.js'
 import { openProxy } from '../../../src/proxy/open-proxy.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { RawClient } from '../../proxy/raw-client.js'
 import { DEFAULT_POLL_TIMEOUT, openDatabase, until } from '../../support/database.js'
+import { PATIENCE_MS } from '../../support/patience.js'
 import { killPrimary } from '../../support/promotion.js'
 
 const SAVE = "INSERT INTO notes VALUES ('a note') RETURNING current_setting('port') AS port"
@@ -46,11 +50,41 @@ async function writerOf(db: Tidemark): Promise<string | undefined> {
   return cluster.nodes.find(node => new URL(cluster.url(node, { direct: true })).port === answer.rows[0]!.port)
 }
 
-async function promoteWithCascade(): Promise<void> {
-  await cluster.query('replica-1', 'SELECT pg_promote()')
+async function startWithCascade(): Promise<void> {
+  await start(1)
+  await cluster.addReplica({ from: 'replica-1' })
+  await cluster.caughtUp()
+}
+
+async function cascadeFollows(): Promise<void> {
   const hasFollowed = async () =>
     (await cluster.query('replica-2', 'SELECT FROM pg_stat_wal_receiver WHERE received_tli = 2')).length
   await until(async () => (await hasFollowed()) === 1, 'the cascading standby follows')
+}
+
+async function promoteWithCascade(): Promise<void> {
+  await cluster.query('replica-1', 'SELECT pg_promote()')
+  await cascadeFollows()
+}
+
+/**
+ * A promoted server takes writes for a moment before its postmaster starts the WAL writer. This promotes replica-1, and makes
+ * that moment last until the returned function is called.
+ */
+async function promoteWithoutWalWriter(): Promise<() => void> {
+  const [server] = await cluster.query<{ startup: number; postmaster: string; directory: string }>(
+    'replica-1',
+    `SELECT pid AS startup, split_part(pg_read_file('postmaster.pid'), E'\\n', 1) AS postmaster,
+       current_setting('data_directory') AS directory
+     FROM pg_stat_activity WHERE backend_type = 'startup'`,
+  )
+  const { startup, postmaster, directory } = server!
+  const resume = () => void process.kill(Number(postmaster), 'SIGCONT')
+  onTestFinished(resume)
+  process.kill(Number(postmaster), 'SIGSTOP')
+  await writeFile(join(directory, 'promote'), '')
+  process.kill(startup, 'SIGUSR2')
+  return resume
 }
 
 test('a waking process goes on after a restart, but not if a standby was promoted as well', async () => {
@@ -89,16 +123,40 @@ test('a cascading standby does not speak for its promoted upstream server, until
 })
 
 test('a running process keeps its primary beside a stray with a cascading standby, and new ones follow its decision', async () => {
-  await start(1)
-  await cluster.addReplica({ from: 'replica-1' })
-  await cluster.caughtUp()
-  const running = await open()
-  await promoteWithCascade()
+  await startWithCascade()
+  const running = await open({ idleAfterMs: 600_000 })
+  await until(() => running.status().every(({ usable }) => usable), 'the monitor is connected to each server')
+  const startWalWriter = await promoteWithoutWalWriter()
+  await cascadeFollows()
   const isDecided = async () => (await cluster.query('primary', 'SELECT FROM pg_db_role_setting')).length === 1
   await until(isDecided, 'the decision is stored')
+  const followsStray = () => running.status()[2]!.timeline === 2
+  await until(followsStray, 'the process has seen whom the standby follows')
+  await expect.poll(() => writerOf(running)).toBe('primary')
 
-  for (const db of [running, await open()]) await expect.poll(() => writerOf(db)).toBe('primary')
+  startWalWriter()
+  const started = await open()
+  await expect.poll(() => writerOf(started)).toBe('primary')
   expect(await cluster.query('replica-1', 'SELECT FROM notes')).toEqual([])
+})
+
+test('a quorum read that brings the first news of such a stray does not move the writes to it', async () => {
+  await startWithCascade()
+  const db = await open({ pollIntervalMs: 600_000, idleAfterMs: 600_000 })
+  const ladder = [quorum(3, { timeoutMs: PATIENCE_MS })]
+  const readFromAll = () => db.session(undefined, { ladder }).query('SELECT 1')
+  await until(() => db.status().every(({ usable }) => usable), 'each server has answered')
+  await readFromAll()
+  // The monitor would go on polling a replica that seems to lag.
+  await cluster.query('primary', SAVE)
+  await cluster.caughtUp()
+  await readFromAll()
+
+  await promoteWithCascade()
+  await expect(readFromAll()).rejects.toThrow()
+
+  await expect.poll(() => writerOf(db)).toBe('primary')
+  expect(await cluster.query('replica-1', 'SELECT FROM notes')).toHaveLength(1)
 })
 
 test('a promoted server gets no writes while a standby streams from the unreachable primary, but does once that stops', async () => {

@@ -15,7 +15,14 @@ import { type Driver, destroy, processIdOf, setPipelined } from '../../driver/dr
 import { ConnectionView } from '../../server/connection-view.js'
 import { learnRenumberedIds } from '../../server/decisions.js'
 import type { InternalQueries, InternalQuery } from '../../server/internal-queries.js'
-import { type CheckRow, identityOf, observationOf, type PositionRow, type ServerIdentity } from '../../server/position-query.js'
+import {
+  type CheckRow,
+  identityOf,
+  needsCheck,
+  observationOf,
+  type PositionRow,
+  type ServerIdentity,
+} from '../../server/position-query.js'
 import { type Connections, PIPELINED } from '../application/connections.js'
 import type { Identifier } from '../identify/identifier.js'
 
@@ -115,8 +122,7 @@ export class MonitorConnection {
       const query = async (internalQuery: InternalQuery) =>
         (await this.#within(deadline, client.query<PositionRow>({ ...internalQuery }), client)).rows[0]!
       let row = await query(this.#cluster.needsDecisions(this.#node) ? internalQueries.check : internalQueries.position)
-      // The first news of a promotion must tell whether the server's standbys are cascading ones.
-      if (this.#node.role === 'replica' && !row.recovering && row.stored === undefined) row = await query(internalQueries.check)
+      if (needsCheck(row, this.#node.role)) row = await query(internalQueries.check)
       learnRenumberedIds(identity.incarnation, row.stored)
       return observationOf(row, identity, sentAt, this.#clock.now())
     } catch (error) {
