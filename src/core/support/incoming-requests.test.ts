@@ -29,3 +29,23 @@ test('a request goes on in the listener of its `end`, also if its body comes lat
   expect(seen[0]).toBeDefined()
   expect(seen[1]).toBe(seen[0])
 })
+
+test('a request gets one listener, however many databases watch it', async () => {
+  const watchers = Array.from({ length: 20 }, () => new IncomingRequests())
+  for (const each of watchers) {
+    onTestFinished(() => each.close())
+    each.current()
+  }
+  watchers.pop()!.close()
+
+  let seen: { identities: unknown[]; listeners: number } | undefined
+  await using server = createServer((incoming, response) => {
+    seen = { identities: watchers.map(each => each.current()), listeners: incoming.listenerCount('end') }
+    response.setHeader('Connection', 'close').end()
+  })
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  await fetch(`http://127.0.0.1:${(server.address() as AddressInfo).port}`).then(response => response.text())
+
+  expect(seen?.identities).not.toContain(undefined)
+  expect(seen?.listeners).toBe(1)
+})

@@ -6,37 +6,41 @@ import type { IncomingMessage } from 'node:http'
 /** Published just before a server calls its listeners, which therefore inherit the context that is entered here. */
 const REQUEST_START = 'http.server.request.start'
 
+/** One listener serves the storages of all databases, because Node warns of a request with more than ten. */
+const watching = new Set<AsyncLocalStorage<object>>()
+
+function onStart(message: unknown): void {
+  const identity = {}
+  const enter = (): void => {
+    for (const storage of watching) storage.enterWith(identity)
+  }
+
+  enter()
+  // A handler may go on when it has the body. From Node 24 on, that event has the connection's context.
+  const { request } = message as { readonly request: IncomingMessage }
+  request.on('end', enter)
+}
+
 export class IncomingRequests {
   readonly #storage = new AsyncLocalStorage<object>()
-  #state: 'new' | 'watching' | 'closed' = 'new'
-
-  readonly #onStart = (message: unknown): void => {
-    const identity = {}
-    const enter = (): void => {
-      if (this.#state === 'watching') this.#storage.enterWith(identity)
-    }
-
-    enter()
-    // A handler may go on when it has the body. From Node 24 on, that event has the connection's context.
-    const { request } = message as { readonly request: IncomingMessage }
-    request.on('end', enter)
-  }
+  #isNew = true
 
   /**
    * One object for all work that a request has started, or `undefined` for other work. Requests count only from the first call
    * on, because on Node 20 an `AsyncLocalStorage` slows down every promise of the process.
    */
   current(): object | undefined {
-    if (this.#state === 'new') {
-      this.#state = 'watching'
-      subscribe(REQUEST_START, this.#onStart)
+    if (this.#isNew) {
+      this.#isNew = false
+      if (watching.size === 0) subscribe(REQUEST_START, onStart)
+      watching.add(this.#storage)
     }
     return this.#storage.getStore()
   }
 
   close(): void {
-    this.#state = 'closed'
-    unsubscribe(REQUEST_START, this.#onStart)
+    this.#isNew = false
+    if (watching.delete(this.#storage) && watching.size === 0) unsubscribe(REQUEST_START, onStart)
     this.#storage.disable()
   }
 }
