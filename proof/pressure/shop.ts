@@ -7,6 +7,7 @@ import { replica, wait } from '../../src/index.js'
 import { Link } from '../../src/testing/network/link.js'
 import { Site } from '../../test/rules/table/site.js'
 import { portOf, SECRET, withPort } from '../../test/support/database.js'
+import { partsOf } from '../../test/support/inside.js'
 import { PATIENCE_MS } from '../../test/support/patience.js'
 import { until } from '../../test/support/until.js'
 import { QUIET } from '../parity/way.js'
@@ -60,6 +61,7 @@ export class Shop {
 
     this.pools = await stack.open(target, options)
     this.#cleanups.push(() => this.pools.db?.close() ?? this.end())
+    if (this.pools.db !== undefined && this.link !== undefined) waitForReplicaPolls(this.pools.db)
     if (setting.hasReportsPool) await this.#openReportsPool(target)
     if (this.pools.db !== undefined && setting.middleware !== 'off') await this.#mountMiddleware(this.pools.db)
 
@@ -162,6 +164,17 @@ export class Shop {
       return Array.isArray(result) ? result[0] : result.rows
     }
     this.#cleanups.push(() => reports.close())
+  }
+}
+
+/**
+ * The short poll timeout is meant for the silent primary. A replica that missed it on a busy machine would count as down too,
+ * which is another situation than the row's: its queued reads would move to the primary.
+ */
+function waitForReplicaPolls(db: Tidemark): void {
+  for (const target of partsOf(db).core.nodes) {
+    const probe = target.probe.bind(target)
+    if (!target.spec.declaredPrimary) target.probe = () => probe(PATIENCE_MS)
   }
 }
 
