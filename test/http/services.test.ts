@@ -205,6 +205,37 @@ describe('while the token store has not answered,', () => {
     expect(events).toEqual(['answered', 'stored', 'ended'])
   })
 
+  test("an ignored result of run() is an unhandled rejection only if its function's promise is one", async () => {
+    const { db } = await withSilentStore()
+    const unhandled: unknown[] = []
+    const listeners = process.listeners('unhandledRejection')
+    process.removeAllListeners('unhandledRejection').on('unhandledRejection', reason => unhandled.push(reason))
+    onTestFinished(() => {
+      process.removeAllListeners('unhandledRejection')
+      for (const listener of listeners) process.on('unhandledRejection', listener)
+    })
+
+    const caught = Promise.reject('caught')
+    caught.catch(() => {})
+    void db.session().run(() => caught)
+    void db.session().run(() => Promise.reject('forgotten'))
+
+    await new Promise(setImmediate)
+    expect(unhandled).toEqual(['forgotten'])
+  })
+
+  test('the result of run() keeps the methods that a library has added to its promise', async () => {
+    const { db } = await withSilentStore()
+    const response = Object.assign(Promise.resolve('text'), { json: async () => ({ id: 1 }) })
+
+    expect(
+      await db
+        .session()
+        .run(() => response)
+        .json(),
+    ).toEqual({ id: 1 })
+  })
+
   test("a WebSocket's reply is held", async () => {
     const { db, origin, services, events, answer } = await withSilentStore()
     // The part of a `ws` server that Tidemark uses.
