@@ -37,8 +37,8 @@ export const IN_SYNC_MUTANTS: readonly SourceMutant[] = [
     ],
     [
       'young-entry-is-enough',
-      '< youngMs ? youngMs : 0',
-      '< youngMs ? 0 : 0',
+      'Math.max(0, youngMs - ageMs)',
+      '0',
       missed("from a new writer, when the reader's entry has ended unnoticed"),
     ],
     [

@@ -76,6 +76,18 @@ function ignoreOtherReaders(): () => void {
 const quick = expect.toSatisfy((ms: number) => ms < 20)
 const wholeBound = expect.closeTo(105, -0.5)
 
+test.each([
+  ['with one server', 'a', {}],
+  ['in a dry run', 'ab', { useReplicas: false }],
+])("%s, a new process's write is held only until its entry is one bound old", async (_name, ids, config) => {
+  const { pass, start } = stage({ commitWaitMs: 1_000, ...config })
+  const writer = await start('writer', ids)
+  await pass(800)
+
+  expect(await writer.write()).toSatisfy((ms: number) => ms > 100 && ms <= 250)
+  expect(await writer.write()).toEqual(quick)
+})
+
 describe('a replica stops costing writes, and returns by itself', () => {
   test.each([
     ['crash', 'restart', 'unusable'],

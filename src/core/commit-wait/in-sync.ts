@@ -30,9 +30,11 @@
  * every position that counts was queried after the commit (`minimumHoldFor`).
  *
  * - A reader whose entry has just ended with its connection keeps its positions for one more bound, and at most for its lease.
- *   Its next position query ends that lease, and its next exchange finds the new entry. So only a young entry needs the hold.
+ *   Its next position query ends that lease, and its next exchange finds the new entry. So only a young entry needs the hold, and
+ *   only until it is one bound old: that reader's entry had ended, and its last position was queried, before the first exchange.
  * - A reader behind a pooler never has an entry, but obeys those of others. If the writer has none either, nothing tells them
  *   that their replicas differ. So a writer without an entry always needs the hold.
+ * - A dry run, or a writer that lists no replica, needs it like any other, because the readers are other processes.
  *
  * **Known limits.** A reader without an entry can miss a write if its bound is greater than the writer's. Behind a pooler it
  * also takes up to a lease to find a new entry, and can miss that writer's commits meanwhile if it has another replica.
@@ -152,7 +154,8 @@ export class InSync {
     if (period?.connection === undefined) return boundMs * (1 + CLOCK_MARGIN)
 
     const youngMs = Math.min(boundMs, LEASE_MS) * (1 + CLOCK_MARGIN)
-    return commit.at - period.beganAt < youngMs ? youngMs : 0
+    const ageMs = Math.max(0, commit.at - period.beganAt)
+    return Math.max(0, youngMs - ageMs)
   }
 
   /** Call it when the primary has answered a position query that was `sent` on this connection. */
