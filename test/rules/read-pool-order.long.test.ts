@@ -19,7 +19,13 @@ const schema = (engine: Engine) => [
   engine === 'mysql' ? 'CREATE TABLE views (id int) ENGINE = MEMORY' : 'CREATE UNLOGGED TABLE views (id int)',
 ]
 
-describeRule('the read pool never goes back in time', { replicas: 2 }, servers => {
+const volatileFunction = (engine: Engine) => [
+  engine === 'mysql'
+    ? 'CREATE FUNCTION has_effect() RETURNS int DETERMINISTIC NO SQL RETURN 1'
+    : "CREATE FUNCTION has_effect() RETURNS int VOLATILE LANGUAGE plpgsql AS 'BEGIN RETURN 1; END'",
+]
+
+describeRule('the read pool never goes back in time', { replicas: 2, schema: volatileFunction }, servers => {
   const where = `SELECT port FROM ${servers.here}`
   const nodeOf = async ({ send }: Path) => servers.nodeAt((await send('replica', where))[0].port)!
   const untilOnReplica = (path: Path) => until(async () => (await nodeOf(path)) !== 'primary', `a replica serves ${path.name}`)
@@ -149,24 +155,41 @@ describeRule('the read pool never goes back in time', { replicas: 2 }, servers =
     expect(new Set(await site.request(new Map(), story, {})).size).toBe(1)
   })
 
-  test('a job that has read on the primary returns to a replica only when that has caught up, also through ORMs', async () => {
+  /** Runs `read` through the read pool, in a transaction and beside a function that Tidemark sends to the primary. */
+  async function readOnPrimary({ db }: Pick<Shop, 'db'>, read: string): Promise<void> {
+    const driver = DRIVERS[servers.engine]
+    const client = await driver.checkOut(db.replica.pool)
+    await client.query(servers.engine === 'mysql' ? 'START TRANSACTION' : 'BEGIN ISOLATION LEVEL SERIALIZABLE READ ONLY')
+    expect(await client.query(read)).toHaveLength(1)
+    await client.query('COMMIT').finally(client.release)
+
+    expect(await driver.query(db.replica.pool, `${read} AND has_effect() = 1`)).toHaveLength(1)
+  }
+
+  test("a job's statement that needs the primary keeps no other job from the replicas, also through ORMs", async () => {
     const shops = await openShops(servers)
     onTestFinished(async () => void (await Promise.all(shops.map(shop => shop.close()))))
     const paths = shops.flatMap(shop => shop.paths)
     for (const path of paths) await untilOnReplica(path)
     const read = await insertWhilePaused()
 
-    for (const { db } of shops) {
-      const client = await DRIVERS[servers.engine].checkOut(db.replica.pool)
-      // Tidemark sends such a transaction to the primary.
-      await client.query(servers.engine === 'mysql' ? 'START TRANSACTION' : 'BEGIN ISOLATION LEVEL SERIALIZABLE READ ONLY')
-      expect(await client.query(read)).toHaveLength(1)
-      await client.query('COMMIT').finally(client.release)
-    }
-    for (const { name, send } of paths) expect(await send('replica', read), name).toHaveLength(1)
-
-    await servers.cluster.resume(REPLICA)
+    for (const shop of shops) await readOnPrimary(shop, read)
     for (const path of paths) await untilOnReplica(path)
+  })
+
+  test('a job with a session that has read on the primary returns to a replica only when that has caught up', async () => {
+    const { db, paths } = twoReplicas
+    const session = db.session()
+    for (const path of paths) await session.run(() => untilOnReplica(path))
+    const read = await insertWhilePaused()
+
+    await session.run(async () => {
+      await readOnPrimary(twoReplicas, read)
+      for (const { name, send } of paths) expect(await send('replica', read), name).toHaveLength(1)
+
+      for (const replica of REPLICAS) await servers.cluster.resume(replica)
+      for (const path of paths) await untilOnReplica(path)
+    })
   })
 
   if (servers.engine !== 'postgres') return
@@ -188,6 +211,23 @@ describeRule('the read pool never goes back in time', { replicas: 2 }, servers =
 
   // PgBouncer would wait fifteen seconds before it logs in to the restarted server.
   if (servers.kind === 'PgBouncer') return
+
+  test('jobs that have read on the primary during an outage return to a replica only when that has caught up', async () => {
+    const shop = await openShop(servers)
+    onTestFinished(async () => void (await shop.close()))
+    const [path] = shop.paths
+    await untilOnReplica(path)
+    const read = await insertWhilePaused()
+
+    await shop.db.removeNode(shop.db.status().find(({ role }) => role === 'replica')!.node)
+    expect(await path.send('replica', read)).toHaveLength(1)
+    await shop.db.addNode(servers.url(REPLICA))
+    await until(() => shop.db.status().every(({ usable }) => usable), 'the replica is back')
+    for (const { name, send } of shop.paths) expect(await send('replica', read), name).toHaveLength(1)
+
+    await servers.cluster.resume(REPLICA)
+    await untilOnReplica(path)
+  })
 
   test('jobs return to their replica after its restart, so a rolling restart does not gather all processes on one', async () => {
     const [path] = twoReplicas.paths

@@ -7,6 +7,9 @@
  * **The rule** is that of a request (`read/request-order.ts`). Nothing tells one job from another, and an ORM checks out a
  * client for each statement. So all reads without a session share one bookmark, and stay on one replica while it can serve them.
  *
+ * **A statement that only the primary can run** is not noted there. One job's volatile function would otherwise make all jobs
+ * wait for the replica's lag, or send them to the primary. A job that relies on such a statement's rows needs a session.
+ *
  * **A request without the middleware** has no session either, but gets a bookmark of its own. Otherwise one replica would serve
  * all requests of the process, and all of them would wait whenever one read has moved to the primary.
  *
@@ -53,6 +56,11 @@ export class ReadPoolBookmarks {
     const bookmark = bookmarkIn(this.#ofChoices, chosen)
     bookmark.ranks.set(chosen, Number.NEGATIVE_INFINITY)
     return this.#reviewed(bookmark)
+  }
+
+  /** As {@link shared}, but `undefined` if other jobs or requests use that bookmark too. */
+  unshared(chosen: Node | undefined): LastingBookmark | undefined {
+    return chosen === undefined ? this.#ofRequest() : undefined
   }
 
   /** `ofSession`: the bookmark that a session shares with its forks. */

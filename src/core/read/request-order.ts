@@ -93,11 +93,18 @@ export function orderBookmarkOf(session: Session | undefined, facts: OrderFacts,
   if (facts.side !== 'replica' || isInRequest) return requestBookmarkOf(session, facts.scopes)
 
   const guarantee = facts.guarantee === 'read-your-writes' ? session?.guarantee : (facts.guarantee ?? session?.guarantee)
-  if (guarantee === 'eventual' || (guarantee === 'commit-wait' && session === undefined))
-    return callers.ofReadPool.shared(isReadPool(facts.share) ? facts.share.chosenReplica?.() : undefined)
+  if (guarantee === 'eventual' || (guarantee === 'commit-wait' && session === undefined)) {
+    const chosen = isReadPool(facts.share) ? facts.share.chosenReplica?.() : undefined
+    return movesByItself(facts) ? callers.ofReadPool.unshared(chosen) : callers.ofReadPool.shared(chosen)
+  }
   // With the other guarantees, the session's fence keeps the order.
   const needsOwn = guarantee === 'read-your-writes' && facts.scopes === undefined && session !== undefined
   return needsOwn ? callers.ofReadPool.of(session.bookmark) : undefined
+}
+
+/** Whether the statement runs on the primary for what it is, however healthy the replicas are. */
+function movesByItself({ reason }: OrderFacts): boolean {
+  return reason === 'primary-only' || reason === 'not-understood' || (reason !== undefined && MOVED_FROM_READ_POOL.has(reason))
 }
 
 function bindsLaterReads({ reason, side, showsReplicatedRows }: OrderFacts): boolean {

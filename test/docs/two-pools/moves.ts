@@ -45,9 +45,8 @@ export function testMoves(servers: Servers): void {
   }
 
   test('each statement moves, and stays with its remedy', async () => {
+    const db = await open()
     for (const [name, moves, stays] of ROWS[servers.engine]) {
-      // After a move, the read pool would not return to the paused replica.
-      const db = await open()
       await expect.poll(() => serverOf(db, stays), { message: name }).toBe('replica')
       expect(await serverOf(db, moves), name).toBe('primary')
     }

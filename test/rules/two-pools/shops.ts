@@ -49,7 +49,7 @@ export function openShops(servers: Servers, options: object = {}): Promise<Shop[
 
 /** Opens ORMs that have a pool for each of `replicas`. The name of a path through one reader ends with "on" and its replica. */
 export function openWithTwoReplicas(servers: Servers, replicas: readonly string[]): Promise<Shop[]> {
-  const openers = [withSequelize, withKnexReaders, withTypeormReaders]
+  const openers = [withSequelize, withTypeorm, withKnexReaders, withTypeormReaders]
   return Promise.all(openers.map(open => openShop(servers, {}, (_, options) => open(servers, options, replicas))))
 }
 
@@ -129,8 +129,9 @@ async function withSequelize(
   return { db, senders, close: () => orm.close() }
 }
 
-async function withTypeorm({ engine, url }: Servers, options: object): Promise<Opened> {
-  const orm = new DataSource({ type: engine, replication: { master: { url: url('primary') }, slaves: [{ url: url(REPLICA) }] } })
+async function withTypeorm({ engine, url }: Servers, options: object, replicas: readonly string[] = [REPLICA]): Promise<Opened> {
+  const slaves = replicas.map(replica => ({ url: url(replica) }))
+  const orm = new DataSource({ type: engine, replication: { master: { url: url('primary') }, slaves } })
   const db = await attachTypeorm<Tidemark>(orm, { ...options, keepRouting: true })
   await orm.initialize()
 

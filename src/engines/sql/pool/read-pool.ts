@@ -8,22 +8,26 @@ import type { PoolSide } from '../options/query-options.js'
 export const REPLACES_READ_POOL = Symbol('replaces a read pool')
 
 /** An argument would not do, because an application's patch of `connect()` or `getConnection()` may drop it. */
-let readingFrom: object | undefined
+let reading: { readonly pool: object; readonly share: Share | undefined } | undefined
 
-/** For a routed pool that stands in for both of an ORM's pools: what `checkOut` takes from it counts for the read pool. */
-export function checkOutToRead<T>(pool: object, checkOut: () => T): T {
-  const outer = readingFrom
-  readingFrom = pool
+/**
+ * For a routed pool that stands in for several of an ORM's pools: what `checkOut` takes from it counts for the read pool.
+ * `share` names the replica whose turn it is, if the ORM keeps its routing.
+ */
+export function checkOutToRead<T>(pool: object, checkOut: () => T, share?: Share): T {
+  const outer = reading
+  reading = { pool, share }
   try {
     return checkOut()
   } finally {
-    readingFrom = outer
+    reading = outer
   }
 }
 
 /** `own` is the share that the pool was created with. A checkout must call this before its first `await`. */
 export function shareOf(pool: object, own: Share = 'write'): Share {
-  return pool === readingFrom && own === 'write' ? 'read' : own
+  if (pool !== reading?.pool) return own
+  return reading.share ?? (own === 'write' ? 'read' : own)
 }
 
 /**
