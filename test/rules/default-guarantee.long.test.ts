@@ -12,7 +12,10 @@ const onlyLibrary: Exception = cell => namedGuarantee(cell) || (cell.path === 'p
 
 describeRule('with default options, every read sees every commit', {}, servers => {
   test("a visitor without cookies sees another program's commit, and replicas serve once they have it", async () => {
-    await using table = await Table.open(servers, { options: DEFAULTS, except: namedGuarantee })
+    const except: Exception = cell =>
+      namedGuarantee(cell) ||
+      (servers.engine === 'mysql' && cell.path === 'transaction' && 'it keeps its snapshot on the primary')
+    await using table = await Table.open(servers, { options: DEFAULTS, except })
 
     await table.each(async (cell, together) => {
       const id = newId()

@@ -42,7 +42,7 @@ export function assemble<T extends DatabaseTypes>(
 
   const opening = new Opening(database.clock, database.cluster, () => database.nodes)
   const tableScopes = config.scopes === 'tables'
-  const statements = dialect.statements({ executor: database.executor, opening, tableScopes }, database)
+  const statements = dialect.statements({ executor: database.executor, opening, tableScopes, hasDefaultGuarantee }, database)
   statements.frequentWrites.isInBackground = () => current.isInBackground
   database.executor.currentSession = () => current.session
 

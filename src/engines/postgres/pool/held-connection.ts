@@ -6,6 +6,7 @@ import { copyWith } from '../../../core/support/copy-with.js'
 import type { Transaction } from '../../../core/transaction/transaction.js'
 import type { StepAnswer, StepOutcome, StepPlan, TransactionLink } from '../../../core/transaction/transaction-steps.js'
 import { type ClientStatement, type Effect, SqlHeldConnection, type StatementResult } from '../../sql/pool/held-connection.js'
+import { keepsSnapshot } from '../../sql/pool/keep-movable.js'
 import type { Lease } from '../connections/application/lease.js'
 import { beginWithSettings, settingsOf } from '../connections/application/transaction-settings.js'
 import type { PooledRow } from '../connections/identify/pooler.js'
@@ -116,7 +117,8 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
   }
 
   override effectOf(statement: ClientStatement<PostgresTypes>): Effect {
-    return effectOf(statement)
+    const isolation = this.staysMovable ? statement.classified.statement.modes?.isolation : undefined
+    return isolation !== undefined && keepsSnapshot(isolation) ? 'needs-primary' : effectOf(statement)
   }
 
   override carry(statement: ClientStatement<PostgresTypes>, effect: Effect) {

@@ -44,6 +44,7 @@ import { refusalOf } from '../send/refusals.js'
 import type { SqlStatements } from '../send/statements.js'
 import { runsAnywhere, type SqlStatement } from '../statement/classified.js'
 import type { Input, SqlTypes, Values } from '../statement/sql-types.js'
+import type { TransactionModes } from '../statement/transaction-modes.js'
 import type { Client, ClientState, HoldOptions, Running } from './client-states/client-state.js'
 import { OnReplica } from './client-states/on-replica.js'
 import { Pinned } from './client-states/pinned.js'
@@ -52,6 +53,7 @@ import { runStream, type StreamWork } from './client-states/run-stream.js'
 import { Unconnected } from './client-states/unconnected.js'
 import { Untouched } from './client-states/untouched.js'
 import { type ClientStatement, type SqlHeldConnection, type StatementResult, sessionOf } from './held-connection.js'
+import { keepsSnapshot, mustStayMovable } from './keep-movable.js'
 import { LoneCheckout } from './lone-checkout.js'
 import type { PlainTransaction } from './plain-transaction.js'
 import { StatementQueue } from './statement-queue.js'
@@ -257,6 +259,16 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   connectFailed(): void {
     this.stopCounting()
     this.#options.onConnectFailed?.()
+  }
+
+  /** Whether the rule of `keep-movable.ts` keeps the read-only transaction that `begin` opens off the replicas. */
+  needsPrimaryForSnapshot(begin: ClientStatement<T>, modes = begin.classified.statement.modes): boolean {
+    return mustStayMovable(begin, this.statements) && this.willKeepSnapshot(modes)
+  }
+
+  /** Whether all reads of the transaction that is beginning will use its first snapshot, as far as that is known. */
+  protected willKeepSnapshot(modes: TransactionModes | undefined): boolean {
+    return keepsSnapshot(modes?.isolation ?? this.statements.defaultIsolation)
   }
 
   /** With commit wait, a client's reads never go backwards, whichever sessions they belong to. */

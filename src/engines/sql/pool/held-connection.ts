@@ -20,6 +20,7 @@ import { isStream, type SqlStatements } from '../send/statements.js'
 import { consequencesOf } from '../statement/consequences.js'
 import { NeedsPrimaryError, whyPrimary } from '../statement/needs-primary-error.js'
 import type { Input, NodeOf, SqlTypes, Values } from '../statement/sql-types.js'
+import { mustStayMovable } from './keep-movable.js'
 import { TransactionWrites } from './transaction-writes.js'
 
 /** A lease whose `release` keeps the connection, and only notes whether it may be used again. */
@@ -69,6 +70,7 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
   readonly #statements: SqlStatements<T>
   #mayHaveChangedCatalog = false
   #standsIn: boolean
+  #staysMovable = false
   #dryRun: DryRunTransaction | undefined
 
   constructor(transaction: Transaction<T['lease'], K>, statements: SqlStatements<T>) {
@@ -109,6 +111,11 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
   /** Whether the ladder has chosen the primary, and a replica could have run every statement so far. */
   get standsIn(): boolean {
     return this.#standsIn
+  }
+
+  /** Whether the rule of `keep-movable.ts` applies to the transaction for which the ladder has chosen this server. */
+  get staysMovable(): boolean {
+    return this.#staysMovable
   }
 
   /** Whether the client must keep this connection. */
@@ -311,6 +318,7 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
       replicaTakes: replicaTakes || this.#mayTryOnReplica(sent),
       prefersPrimary: effect === 'needs-primary' || !replicaTakes,
       pins: effect === 'pins',
+      staysMovable: this.#staysMovable,
     }
   }
 
@@ -319,6 +327,7 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
     const { classified, scope, options, isOwn } = sent
     const { statement } = classified
 
+    if (statement.kind === 'begin' && !this.inTransaction) this.#staysMovable = mustStayMovable(sent, this.#statements)
     this.#dryRun?.add(this.#asOnReplica(sent))
     // On a replica, this statement would have moved its transaction, and would have got a reason of its own.
     const wouldMove = this.#standsIn && !this.isPortable(sent)

@@ -59,9 +59,10 @@ export class MovableTransaction<T extends SqlTypes> {
     return !this.#hasRead || (transaction.keepsSnapshot === false && this.#primaryHasAllSeen)
   }
 
-  /** Whether a deferred transaction has turned out not to be READ COMMITTED. The answer to its first read must not count. */
+  /** Whether a transaction that must stay movable has turned out not to be READ COMMITTED. Its last answer must not count. */
   get hasWrongIsolation(): boolean {
-    return this.#plain?.isDeferred === true && this.#replica.transaction.keepsSnapshot === true
+    const staysMovable = this.#plain?.isDeferred === true || (this.#replica.staysMovable && this.canMove)
+    return staysMovable && this.#replica.transaction.keepsSnapshot === true
   }
 
   /** As {@link canMove}. A statement that only ends the transaction needs neither its snapshot nor its cursors. */

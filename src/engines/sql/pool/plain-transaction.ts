@@ -42,6 +42,11 @@ export class PlainTransaction<T extends SqlTypes> {
     this.#deferral = deferral
   }
 
+  /** What the statements so far have declared. */
+  get modes(): TransactionModes {
+    return this.#modes
+  }
+
   get isDeferred(): boolean {
     return this.#deferral !== undefined
   }

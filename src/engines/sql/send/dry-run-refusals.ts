@@ -63,6 +63,8 @@ export interface DryRunStatement {
   readonly prefersPrimary: boolean
   /** It leaves something that cannot move, such as a cursor. */
   readonly pins: boolean
+  /** Its transaction would move rather than keep a snapshot on the replica (`pool/keep-movable.ts`). */
+  readonly staysMovable: boolean
 }
 
 /** One transaction that the primary runs in a replica's place. */
@@ -88,13 +90,13 @@ export class DryRunTransaction {
       this.#refusals.log(sent.scope, sent.text, whyPrimary(sent.classified))
   }
 
-  #follow({ classified: { statement }, replicaTakes, prefersPrimary, pins }: DryRunStatement): void {
+  #follow({ classified: { statement }, replicaTakes, prefersPrimary, pins, staysMovable }: DryRunStatement): void {
     const declared = statement.modes ?? (statement.readOnly ? { readOnly: true } : {})
     this.#modes = joinModes(this.#modes, declared)
 
     const moves = !replicaTakes || prefersPrimary || (pins && this.#leavesBeforePin)
     const fixesSnapshot = takesSnapshot(statement) && statement.onlySetsLocally !== true && this.#keepsSnapshot
-    if (moves) this.#state = 'moved'
+    if (moves || (fixesSnapshot && staysMovable)) this.#state = 'moved'
     // A deferred transaction is not read-only, and moves before anything pins it.
     else if (pins || fixesSnapshot) this.#state = suitsStandby(this.#modes) ? 'pinned' : 'moved'
   }

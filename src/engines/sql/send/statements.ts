@@ -80,6 +80,8 @@ export interface SqlStatementsOptions<T extends SqlTypes> {
   readonly opening: Opening
   /** Whether only reads of the same tables need a server that has applied a write (`scopes: 'tables'`). */
   readonly tableScopes: boolean
+  /** The application has chosen no mode. Default false. */
+  readonly hasDefaultGuarantee?: boolean
 }
 
 const byExecutor = new WeakMap<object, Pick<SqlStatements<never>, 'loneRefusal'>>()
@@ -91,6 +93,8 @@ export abstract class SqlStatements<T extends SqlTypes> {
   readonly reasons = new PrimaryStatements(text => this.withoutValues(text))
   /** @internal */
   readonly frequentWrites = new FrequentWrites(text => this.withoutValues(text))
+  /** @internal */
+  readonly hasDefaultGuarantee: boolean
   /** @internal Set with the option `deferBegin`. */
   deferral: BeginDeferral | undefined
   /** @internal */
@@ -108,11 +112,12 @@ export abstract class SqlStatements<T extends SqlTypes> {
     warn() {},
   })
 
-  constructor({ executor, opening, tableScopes }: SqlStatementsOptions<T>) {
+  constructor({ executor, opening, tableScopes, hasDefaultGuarantee = false }: SqlStatementsOptions<T>) {
     byExecutor.set(executor, this as never)
     this.executor = executor
     this.opening = opening
     this.#tableScopes = tableScopes
+    this.hasDefaultGuarantee = hasDefaultGuarantee
     this.dryRunRefusals = new DryRunRefusals({
       defaultIsolation: () => this.defaultIsolation,
       withoutValues: text => this.withoutValues(text),
@@ -232,8 +237,8 @@ export abstract class SqlStatements<T extends SqlTypes> {
   /** Whether the error proves that no part of the statement has run: see `Sent.isRefused`. */
   abstract isRefusal(error: unknown, classified: T['classified'], input: Input<T>): boolean
 
-  /** The primary's default isolation level, in lower case. `undefined`: not known. */
-  protected get defaultIsolation(): string | undefined {
+  /** @internal The primary's default isolation level, in lower case. `undefined`: not known. */
+  get defaultIsolation(): string | undefined {
     return undefined
   }
 

@@ -4,6 +4,7 @@ import type { ScopeId } from '../../../../core/token/scope.js'
 import type { StatementOptions } from '../../options/query-options.js'
 import type { SqlStatements } from '../../send/statements.js'
 import type { SqlTypes } from '../../statement/sql-types.js'
+import type { TransactionModes } from '../../statement/transaction-modes.js'
 import type { ClientStatement, SqlHeldConnection, StatementResult } from '../held-connection.js'
 import type { PlainTransaction } from '../plain-transaction.js'
 import type { StatementQueue } from '../statement-queue.js'
@@ -52,6 +53,7 @@ export interface Client<T extends SqlTypes, C extends SqlHeldConnection<T> = Sql
   connectFailed(): void
   reportLoss(error: unknown): void
 
+  needsPrimaryForSnapshot(begin: ClientStatement<T>, modes?: TransactionModes): boolean
   withBookmark<O extends StatementOptions>(scope: Scope, options: O): O
   runWithoutConnection(statement: ClientStatement<T>): Promise<T['result']> | undefined
   readPinned(statement: ClientStatement<T>): Promise<T['result']>

@@ -43,7 +43,7 @@ class Provisional<T extends SqlTypes> implements ClientState<T> {
 
     if (connection.hasFailed) this.#plain?.stay()
     const leading = this.#plain?.add(statement)
-    if (leading !== undefined && this.#mayLeavePrimary(statement)) return this.#runAsReadOnly(leading, statement)
+    if (leading !== undefined && this.#mayLeavePrimary(leading, statement)) return this.#runAsReadOnly(leading, statement)
     if (this.#plain?.needsPrimaryFor(statement)) connection.pin()
 
     if (!isProvisional(connection, this.#plain)) {
@@ -74,7 +74,8 @@ class Provisional<T extends SqlTypes> implements ClientState<T> {
   }
 
   /** Whether the ladder has not routed this transaction yet, and could choose a replica. */
-  #mayLeavePrimary({ scope, options }: ClientStatement<T>): boolean {
+  #mayLeavePrimary([begin]: LeadingStatements<T>, { scope, options }: ClientStatement<T>): boolean {
+    if (this.#client.needsPrimaryForSnapshot(begin, this.#plain?.modes)) return false
     return this.#connection.transaction.reads.outcome === undefined && sessionOf(scope)?.needsOf(options).primary !== 'only'
   }
 

@@ -22,8 +22,10 @@ export class Unconnected<T extends SqlTypes> implements ClientState<T> {
     return reading === undefined ? this.send(statement) : reading.then(result => ({ result }))
   }
 
-  async send(statement: ClientStatement<T>): Running<T> {
+  async send(given: ClientStatement<T>): Running<T> {
     const client = this.#client
+    const isForSnapshot = beginsReadOnly(given) && client.needsPrimaryForSnapshot(given)
+    const statement: ClientStatement<T> = isForSnapshot ? { ...given, reason: 'isolation' } : given
     try {
       await holdConnectionFor(client, statement)
     } catch (error) {
@@ -56,9 +58,9 @@ export function holdConnectionFor<T extends SqlTypes>(
   statement: ClientStatement<T>,
   plain = PlainTransaction.of(statement, client.statements.deferralFor(statement.options)),
 ): Promise<unknown> {
-  const { scope, options, classified } = statement
-  const { kind, hint } = classified.statement
-  const readOnly = plain?.isDeferred || (kind === 'begin' && classified.statement.readOnly && !requestsPrimary(statement))
+  const { scope, options, classified, reason } = statement
+  const { hint } = classified.statement
+  const readOnly = plain?.isDeferred || (beginsReadOnly(statement) && reason !== 'isolation')
   // The options of `session.transaction()` may say `readOnly` although its isolation level needs the primary.
   if (!readOnly) return client.holdConnection(scope, copyWith(options, { readOnly }), plain)
 
@@ -67,6 +69,12 @@ export function holdConnectionFor<T extends SqlTypes>(
     if (plain === undefined || !isRefusedByLadder) throw error
     return client.holdConnection(scope, options, plain)
   })
+}
+
+/** Whether the statement begins a read-only transaction that the application has not sent to the primary. */
+function beginsReadOnly(statement: ClientStatement<SqlTypes>): boolean {
+  const { kind, readOnly } = statement.classified.statement
+  return kind === 'begin' && readOnly && !requestsPrimary(statement)
 }
 
 /** Adds the client's bookmark to a statement that may run on a replica. */
