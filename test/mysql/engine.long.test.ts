@@ -7,6 +7,7 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 
 import { Position } from '../../src/core/position/position.js'
 import type { TokenStore } from '../../src/core/store/token-store.js'
 import { mysqlTokenStore, Tidemark, type TidemarkConfig } from '../../src/engines/mysql/index.js'
+import { LOCATE } from '../../src/engines/mysql/server/internal-queries.js'
 import { primary } from '../../src/index.js'
 import { collected } from '../../src/testing/engine-contract/events.js'
 import { type Cluster, startMysqlCluster } from '../../src/testing/index.js'
@@ -177,6 +178,33 @@ describeEachFlavor('the engine', flavor => {
     expect([await scalar(reader, READ, [id]), await scalar(db.eventual, READ, [id])]).toEqual([1, undefined])
     await cluster.resume(REPLICA)
     expect(await untilServedBy(reader, REPLICA, READ, [id])).toEqual([1])
+  })
+
+  test('latest asks the primary one query, however old the last poll is', async () => {
+    const proxy = await tcpProxy(portOf(cluster.url('primary')))
+    onTestFinished(() => proxy.close())
+    const sent = new Map<unknown, string[]>()
+    proxy.onRequest = (chunk, socket) => void sent.set(socket, [...(sent.get(socket) ?? []), chunk.toString('latin1')])
+    const url = withPort(cluster.url('primary'), proxy.port)
+    const { db } = await opened({ guarantee: 'latest', primary: url, pollIntervalMs: PATIENCE_MS })
+    await untilServedBy(db.session(), REPLICA, READ, [0])
+
+    // Tidemark's clock jumps by a slow round trip before each read.
+    const now = performance.now.bind(performance)
+    let skippedMs = 0
+    const clock = vi.spyOn(performance, 'now').mockImplementation(() => now() + skippedMs)
+    onTestFinished(() => clock.mockRestore())
+    sent.clear()
+    for (let n = 0; n < 3; n++) {
+      skippedMs += 300
+      await untilServedBy(db.session(), REPLICA, READ, [0])
+    }
+
+    // The monitor has a connection of its own.
+    const isPosition = (text: string) => text.endsWith(LOCATE)
+    const ofReads = [...sent.values()].findLast(texts => texts.some(isPosition)) ?? []
+    expect(ofReads.some(isPosition)).toBe(true)
+    expect(ofReads.slice(ofReads.findIndex(isPosition)).filter(text => /SHOW|SELECT/.test(text) && !isPosition(text))).toEqual([])
   })
 
   describe('nothing of one user reaches another', () => {

@@ -107,6 +107,21 @@ export class Observer {
     return { ...this.describe(row, known, facts), replayAgeMs: replayAgeMsOf(facts) }
   }
 
+  /**
+   * As {@link observe}, for the position that reads with `latest` wait for. A primary that is still writable in the same life keeps
+   * its role without further queries, each of which would cost those reads a round trip.
+   *
+   * This answer never decides a role, and is not recorded as evidence for one. If the server has begun to replicate, the next
+   * poll finds that. Until then the cluster reads from this server anyway, and a replica at its position is no older.
+   */
+  async observeForReads(query: RunQuery, row: Row, sentAt: number): Promise<Observation> {
+    const incarnation = incarnationOf(row)
+    const wasWritablePrimary = this.#last?.role === 'primary' && this.#last.isWritable && this.#primaryIn === incarnation
+    if (!wasWritablePrimary || !isWritable(row)) return this.observe(query, row, sentAt)
+
+    return this.describe(row, { sentAt, receivedAt: this.#context.clock.now(), incarnation, role: 'primary' })
+  }
+
   /** The observation of a server whose life and role are known. */
   describe(
     row: Row,

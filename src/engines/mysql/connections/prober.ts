@@ -6,7 +6,7 @@ import type { Observation } from '../../../core/position/timeline.js'
 import type { Clock } from '../../../core/support/clock.js'
 import type { MysqlNodeSpec } from '../config.js'
 import { isServerError } from '../driver/driver-errors.js'
-import { PLAIN_CHECK, POSITION } from '../server/internal-queries.js'
+import { LOCATE, PLAIN_CHECK, POSITION } from '../server/internal-queries.js'
 import { SYSTEM } from '../server/positions.js'
 import type { Lease } from './lease.js'
 import type { Observer } from './observer.js'
@@ -85,10 +85,19 @@ export class Prober {
     }
   }
 
-  async queryPosition({ wire, checked }: Lease, internalQuery = POSITION): Promise<Observation> {
+  queryPosition(lease: Lease): Promise<Observation> {
+    return this.#query(lease, POSITION, 'observe')
+  }
+
+  /** See {@link Observer.observeForReads}. */
+  queryLatest(lease: Lease): Promise<Observation> {
+    return this.#query(lease, lease.incarnation === this.#server.node.incarnation ? LOCATE : POSITION, 'observeForReads')
+  }
+
+  async #query({ wire, checked }: Lease, internalQuery: string, method: 'observe' | 'observeForReads'): Promise<Observation> {
     const sentAt = this.#context.clock.now()
     const [row] = await wire.query(checked.row.life === undefined ? PLAIN_CHECK : internalQuery)
-    const seen = await this.#context.observer.observe(sql => wire.query(sql), { life: checked.row.life, ...row }, sentAt)
+    const seen = await this.#context.observer[method](sql => wire.query(sql), { life: checked.row.life, ...row }, sentAt)
     return { ...seen, connectedAt: checked.seen.sentAt }
   }
 
