@@ -2,6 +2,7 @@
 import { once } from 'node:events'
 import { type AddressInfo, connect, createServer } from 'node:net'
 import { pipeline } from 'node:stream'
+import type { PoolConnection } from 'mysql2'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { tidemark as onMysql } from '../../src/engines/mysql/index.js'
 import { tidemark as onPostgres, type Tidemark } from '../../src/engines/postgres/index.js'
@@ -211,6 +212,74 @@ describeEachEngine(
         },
       )
 
+      const OPENINGS = [[COPY], ['BEGIN', COPY], [COPY, 'BEGIN'], ['SET autocommit = 0', COPY]].map(opening => ({ opening }))
+
+      test.for(OPENINGS)('after $opening, a temporary table may be altered, emptied and dropped', async ({ opening }) => {
+        const { db } = await open()
+        const refilled = ['TRUNCATE copied', "INSERT copied (node) VALUES ('a')", "REPLACE LOW_PRIORITY copied SET node = 'b'"]
+        const indexed = ['ALTER TABLE copied ADD n int DEFAULT 1', 'CREATE INDEX by_n ON copied (n)', 'DROP INDEX by_n ON copied']
+        const renamed = ['ALTER TABLE copied RENAME TO `Kept`', 'ALTER TABLE Kept CHANGE node name text']
+
+        expect(await onClient(db, [...opening, ...refilled, ...indexed, ...renamed, 'SELECT * FROM Kept'])).toEqual([
+          { name: 'a', n: 1 },
+          { name: 'b', n: 1 },
+        ])
+        await expect(onClient(db, [...opening, 'DROP TABLE copied', 'SELECT * FROM copied'])).rejects.toThrow("doesn't exist")
+      })
+
+      test.for(OPENINGS)('after $opening, no statement changes a real table of a similar name', async ({ opening }) => {
+        const { db } = await open()
+        const shadow = 'CREATE TEMPORARY TABLE notes (id int)'
+        const preludes = [
+          ['TRUNCATE copied'],
+          ['CREATE TEMPORARY TABLE Notes (id int)'],
+          [shadow, 'ALTER TABLE notes RENAME other'],
+          [shadow, 'DROP TABLE notes'],
+          [shadow, 'DROP TEMPORARY TABLE notes'],
+        ]
+        const definitions = ['TRUNCATE notes', 'ALTER TABLE notes ADD n int', 'CREATE INDEX copied ON notes (id)']
+        const writes = [...definitions, 'DROP TABLE copied, notes', 'INSERT notes VALUES (0)', 'DELETE FROM notes']
+
+        for (const prelude of preludes) {
+          // A transaction that follows its first table is read-only, so it cannot create another.
+          const start = opening.at(-1) === 'BEGIN' ? [COPY, ...prelude, 'BEGIN'] : [...opening, ...prelude]
+          const client = await driver.checkOut(db.replica.pool)
+          try {
+            for (const text of start) await client.query(text)
+            for (const write of writes) await expect(client.query(write), `${prelude}: ${write}`).rejects.toThrow(READ_ONLY)
+          } finally {
+            client.release()
+          }
+        }
+      })
+
+      test('a name stops counting as temporary in another database, and a placeholder never does', async () => {
+        const { db } = await open()
+        const elsewhere = ['USE mysql', 'CREATE TEMPORARY TABLE notes (id int)', '/*! USE app */']
+        await expect(onClient(db, [...elsewhere, 'TRUNCATE notes'])).rejects.toThrow(READ_ONLY)
+
+        const client = await driver.checkOut(db.replica.pool)
+        onTestFinished(() => client.release())
+        const connection = (client.raw as PoolConnection).promise()
+        await connection.query('BEGIN')
+        await connection.query('CREATE TEMPORARY TABLE ?? (id int)', ['copied'])
+        for (const write of ['TRUNCATE ??', 'INSERT INTO ?? VALUES (0)']) {
+          await expect(connection.query(write, ['notes'])).rejects.toThrow(READ_ONLY)
+        }
+      })
+
+      test('a definition that fails leaves no way to write', async () => {
+        const { db } = await open()
+        const client = await driver.checkOut(db.replica.pool)
+        onTestFinished(() => client.release())
+
+        await client.query(COPY)
+        for (const wrong of ['ALTER TABLE copied NONSENSE', 'ALTER TABLE copied DROP missing']) {
+          await expect(client.query(wrong)).rejects.toThrow(/syntax|missing/)
+          await expect(client.query('SELECT purge_notes()')).rejects.toThrow(READ_ONLY)
+        }
+      })
+
       test('a temporary table costs a transaction neither its isolation level nor its snapshot', async () => {
         const { db } = await open()
         const count = 'SELECT COUNT(*) AS n FROM notes'
@@ -305,6 +374,15 @@ describeEachEngine(
           expect(await driver.query(db.primary.pool, state)).toMatchObject([
             { login: servers.login().user, level: 'read committed' },
           ])
+        })
+
+        test('DISCARD ALL runs, and the pool keeps its role and cannot write', async () => {
+          const db = await openPooled('SET ROLE visitor')
+
+          await read(db, 'DISCARD ALL')
+          expect(await onClient(db, ['DISCARD ALL', WHO])).toEqual([{ who: 'visitor' }])
+          await expect(onClient(db, ['DISCARD ALL', 'SELECT purge_notes()'])).rejects.toThrow(READ_ONLY)
+          await expect(inTurn(db, 'BEGIN', 'DISCARD ALL')).rejects.toThrow('cannot run inside a transaction block')
         })
 
         test('in session mode, a hook may create a temporary table', async () => {

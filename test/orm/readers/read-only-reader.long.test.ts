@@ -198,6 +198,12 @@ describeRule('a read-only reader with replication', { schema: engine => [PURGE[e
         for (const sql of ['VACUUM notes', newIndex()]) await send(sql)
       })
 
+      test("DISCARD ALL runs, and the hook's settings still apply afterwards", async () => {
+        const send = await readerWith('SET ROLE pg_monitor', 'SET search_path = other')
+        await send('DISCARD ALL')
+        expect((await send('SELECT current_user::text AS who')).flat()).toContainEqual({ who: 'pg_monitor' })
+      })
+
       test('is refused if it is a procedure that commits, and other errors reach the caller too', async () => {
         const send = await readerWith("SET app.tenant = 'a'")
         await expect(send('DO $$ BEGIN COMMIT; END $$')).rejects.toThrow("without the reader's settings")

@@ -1,6 +1,6 @@
 /**
- * Lets the read pool create and drop temporary tables on its connections to the primary. A replica allows that, but a read-only
- * session does not.
+ * Lets the read pool create, alter and drop temporary tables on its connections to the primary. A replica allows that, but a
+ * read-only session does not.
  *
  * Outside a transaction, the session is writable for that one statement. A transaction cannot change its access mode. If it has
  * done nothing yet, it begins again as a writable one, which its client cannot notice. The server then no longer refuses writes,
@@ -13,29 +13,27 @@ import { IN_TRANSACTION, statusOf } from '../driver/server-status.js'
 import type { Wire } from '../driver/wire.js'
 import { READ_ONLY, READ_WRITE, ROLLBACK } from '../server/internal-queries.js'
 import { analyse } from '../statement/analyse.js'
+import { createdTemporaryTable, redefinedTable, writtenTable } from '../statement/changed-table.js'
 import type { Statement } from '../statement/statement.js'
-import { tokenize } from '../statement/tokenize.js'
 
 type Send = () => Promise<QueryOutcome>
 
-const CREATED_TABLE = /^create(?: or replace)? temporary table(?: if not exists)? (\S+) (?!\.)/
-/** Only the forms that change a single table. */
-const CHANGED_TABLE = [
-  /^(?:insert|replace)(?: ignore)? into (\S+) (?!\.)/,
-  /^update (\S+) set /,
-  /^delete from (\S+) (?:$|where |order |limit )/,
-]
+/** The same under every `completion_type`. */
+const COMMIT = 'COMMIT AND NO CHAIN NO RELEASE'
 
 const TOO_LATE =
   'a transaction of the read pool can create or drop temporary tables only if it begins with such a statement, because it is read-only otherwise. Create the first table before any read, or use the write pool'
+const NOT_TEMPORARY =
+  'the read pool is read-only, so it can alter, empty or drop only the temporary tables of its connection, and this is none. Use the write pool'
 const MAY_WRITE =
   'the read pool is read-only, so a transaction that has created a temporary table cannot call stored code, lock rows, or write to anything but one temporary table at a time. Create the table before the transaction, or use the write pool'
 
 export class TemporaryTables {
   readonly #wire: Wire
+  /** Names that are known to lead to a temporary table. The server is asked about any other. */
   readonly #names = new Set<string>()
-  /** `undefined`: no transaction is open, or the application has chosen its access mode. */
-  #transaction: 'read-only' | 'writable' | undefined
+  /** `chosen`: the application has named the access mode. `undefined`: no BEGIN has opened a transaction. */
+  #transaction: 'read-only' | 'writable' | 'chosen' | undefined
   /** Sends the BEGIN of the open transaction again, with its isolation level. `undefined`: its client could notice that. */
   #beginAgain: Send | undefined
   /** Whether a SET TRANSACTION that was sent on its own still waits for its transaction. */
@@ -48,14 +46,16 @@ export class TemporaryTables {
   /** Runs each statement of the application by `send`, or refuses it. Never rejects. */
   run(statement: Statement, text: string, send: Send): Promise<QueryOutcome> {
     if (!this.#inTransaction) this.#transaction = this.#beginAgain = undefined
-    if (statement.hasTemporaryDdl && !statement.isMulti && !selectsFromCode(text)) return this.#define(statement, text, send)
+    if (statement.hasTemporaryDdl && !statement.isMulti && !selectsFromCode(text)) return this.#define(text, send)
 
-    if (this.#transaction === 'writable' && this.#mayWriteElsewhere(statement, text)) {
-      return Promise.resolve({ error: new ConfigurationError(MAY_WRITE) })
-    }
+    const redefined = statement.changesCatalog && !statement.isMulti ? redefinedTable(text) : undefined
+    if (redefined !== undefined) return this.#redefine(redefined, send)
 
-    if (statement.changesDatabase || statement.hasTemporaryDdl) this.forget()
-    if (statement.kind === 'begin') this.#noteBegin(tokensOf(text), send)
+    const mayWrite = statement.mayWrite || statement.writesByText
+    if (mayWrite && this.#transaction === 'writable') return this.#write(statement, text, send)
+
+    if (statement.changesDatabase || statement.callsCode || statement.isMulti) this.forget()
+    if (statement.kind === 'begin') this.#noteBegin(statement, send)
     else if (!isPlainSet(statement)) this.#beginAgain = undefined
 
     this.#hasPendingLevel ||= statement.setsNextTransaction
@@ -71,22 +71,48 @@ export class TemporaryTables {
     return (statusOf(this.#wire.connection) & IN_TRANSACTION) !== 0
   }
 
-  #noteBegin(tokens: string, send: Send): void {
-    const hasOwnMode = / read (?:only|write) /.test(tokens)
-    const isRepeatable = !hasOwnMode && !this.#hasPendingLevel && !tokens.includes(' snapshot ')
+  #noteBegin({ words = [] }: Statement, send: Send): void {
+    const hasOwnMode = words.includes('read')
+    const isRepeatable = !hasOwnMode && !this.#hasPendingLevel && !words.includes('snapshot')
 
-    this.#transaction = hasOwnMode ? undefined : 'read-only'
+    this.#transaction = hasOwnMode ? 'chosen' : 'read-only'
     this.#beginAgain = isRepeatable ? send : undefined
     this.#hasPendingLevel = false
   }
 
-  async #define({ words }: Statement, text: string, send: Send): Promise<QueryOutcome> {
-    const created = CREATED_TABLE.exec(tokensOf(text))?.[1]
-    if (created === undefined) for (const name of words ?? this.#names) this.#names.delete(name)
+  async #define(text: string, send: Send): Promise<QueryOutcome> {
+    const created = createdTemporaryTable(text)
+    if (created === undefined) this.forget()
 
     const outcome = await (this.#inTransaction ? this.#inOpenTransaction(send) : this.#whileWritable(send))
     if (created !== undefined && outcome.error === undefined) this.#names.add(created)
     return outcome
+  }
+
+  /** Such a statement commits the open transaction, even for a temporary table. But a read-only one would refuse it first. */
+  async #redefine(table: string, send: Send): Promise<QueryOutcome> {
+    if (!(await this.#isTemporary(table))) return { error: new ConfigurationError(NOT_TEMPORARY) }
+
+    // It may drop or rename the table.
+    this.forget()
+    this.#beginAgain = undefined
+    if (this.#transaction !== 'writable' && this.#transaction !== 'chosen') await this.#sendOwn(COMMIT)
+    return this.#whileWritable(send)
+  }
+
+  async #write({ callsCode, isMulti }: Statement, text: string, send: Send): Promise<QueryOutcome> {
+    const table = callsCode || isMulti ? undefined : writtenTable(text)
+    const isAllowed = table !== undefined && (await this.#isTemporary(table))
+    return isAllowed ? send() : { error: new ConfigurationError(MAY_WRITE) }
+  }
+
+  /** Only this connection can change the answer, so it still holds for the next statement. */
+  async #isTemporary(name: string): Promise<boolean> {
+    if (this.#names.has(name)) return true
+
+    const [row] = await this.#wire.query(`SHOW CREATE TABLE \`${name}\``).catch(() => [])
+    if (row?.['Create Table']?.startsWith('CREATE TEMPORARY ')) this.#names.add(name)
+    return this.#names.has(name)
   }
 
   async #inOpenTransaction(send: Send): Promise<QueryOutcome> {
@@ -117,26 +143,11 @@ export class TemporaryTables {
   #sendOwn(sql: string): Promise<unknown> {
     return this.#wire.query(sql).catch(error => this.#wire.cut(error))
   }
-
-  #mayWriteElsewhere({ mayWrite, writesByText, callsCode, isMulti }: Statement, text: string): boolean {
-    if (!mayWrite && !writesByText) return false
-    if (callsCode || isMulti) return true
-
-    const tokens = tokensOf(text)
-    const changed = CHANGED_TABLE.map(form => form.exec(tokens)?.[1])
-    return !changed.some(name => name !== undefined && this.#names.has(name))
-  }
 }
 
 function isPlainSet({ kind, words, onlyChangesSession }: Statement): boolean {
   const isSet = kind === 'session' && words?.[0] === 'set' && onlyChangesSession === true
   return isSet && !words.some(word => word.endsWith('isolation'))
-}
-
-/** The tokens of the first statement, without the quotes of names. Each is followed by a space. */
-function tokensOf(text: string): string {
-  const [tokens = []] = tokenize(text, `'"`).statements
-  return tokens.map(token => `${token.replace(/^`/, '').replaceAll(/\s/g, '\0')} `).join('')
 }
 
 /** Whether the query that fills a new table calls a stored function, which could write. */

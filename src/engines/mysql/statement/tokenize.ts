@@ -25,8 +25,13 @@ const VARIABLE = /@@?[\w$.\u0080-\uffff]*/y
 export const ESCAPED_QUOTE = /\\['"]/
 const EXECUTABLE = /^\/\*M?!/
 
-/** `escaping`: the quotes within which a backslash escapes the next character. That depends on the `sql_mode`. */
-export function tokenize(text: string, escaping: string): Tokenized {
+const toLowerCase = (word: string): string => word.toLowerCase()
+
+/**
+ * `escaping`: the quotes within which a backslash escapes the next character. That depends on the `sql_mode`. `spell` gives words
+ * and names another case than the lower one.
+ */
+export function tokenize(text: string, escaping: string, spell = toLowerCase): Tokenized {
   const statements: Token[][] = []
   const comments: string[] = []
   let tokens: Token[] = []
@@ -39,12 +44,12 @@ export function tokenize(text: string, escaping: string): Tokenized {
       tokens = []
     } else if (char === "'" || char === '"' || char === '`') {
       end = endOfQuote(text, at, escaping.includes(char))
-      tokens.push(char === "'" ? "'" : `\`${text.slice(at + 1, end - 1).toLowerCase()}`)
+      tokens.push(char === "'" ? "'" : `\`${spell(text.slice(at + 1, end - 1))}`)
     } else if (opensComment(text, at)) {
       end = endOfComment(text, at)
       comments.push(text.slice(at, end))
     } else if (char === '\\' && text[end] !== 'N') end = -1
-    else end = readPlain(text, at, tokens)
+    else end = readPlain(text, at, tokens, spell)
     if (end < 0) {
       tokens = []
       break
@@ -56,15 +61,15 @@ export function tokenize(text: string, escaping: string): Tokenized {
 }
 
 /** Adds the token that begins at `at`, and returns its end. */
-function readPlain(text: string, at: number, tokens: Token[]): number {
+function readPlain(text: string, at: number, tokens: Token[], spell: (word: string) => string): number {
   const char = text[at]!
   // The dot in `t.1a` begins no number.
   const followsName = char === '.' && /[\w$`"]/.test(text[at - 1] ?? '')
   const isQualified = tokens.at(-1) === '.'
   const number = char <= '9' && char >= '.' && !followsName && !isQualified ? match(NUMBER, text, at) : undefined
-  const word = number === undefined ? match(char === '@' ? VARIABLE : WORD, text, at)?.toLowerCase() : undefined
+  const word = number === undefined ? match(char === '@' ? VARIABLE : WORD, text, at) : undefined
   if (number !== undefined) tokens.push("'")
-  else if (word !== undefined) tokens.push(isQualified ? `\`${word}` : word)
+  else if (word !== undefined) tokens.push(isQualified ? `\`${spell(word)}` : spell(word))
   else tokens.push(text.startsWith(':=', at) ? ':=' : char)
   if (number !== undefined) return NUMBER.lastIndex
   return word === undefined ? at + tokens.at(-1)!.length : (char === '@' ? VARIABLE : WORD).lastIndex

@@ -20,7 +20,7 @@ const INVALID_TERMINATION = '2D000'
 
 /** The routine's name shows the cause in every language. With `where`, the error comes from inside a function. */
 export function needsOwnTransaction({ kind, isMulti }: Statement, error: unknown): boolean {
-  if (error === undefined || kind !== 'write' || isMulti) return false
+  if (error === undefined || (kind !== 'write' && kind !== 'session') || isMulti) return false
 
   const { code, routine, where } = error as pg.DatabaseError
   return code === INVALID_TERMINATION || (routine === 'PreventInTransactionBlock' && where === undefined)
@@ -29,10 +29,12 @@ export function needsOwnTransaction({ kind, isMulti }: Statement, error: unknown
 /** Resolves to `undefined` if the statement may run without the settings, or else to the caller's error. Never rejects. */
 export async function refusalWithoutSettings(
   connection: Connection,
-  { changesCatalog }: Statement,
+  { kind, changesCatalog }: Statement,
   cause: unknown,
 ): Promise<unknown> {
   if ((cause as pg.DatabaseError).code === INVALID_TERMINATION) return refusalFor('settings')
+  // DISCARD ALL names no object, and needs no privilege.
+  if (kind === 'session') return undefined
 
   const needed = changesCatalog ? CHOOSE_DEFINITION : CHOOSE_TABLE
   try {
