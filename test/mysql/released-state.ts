@@ -151,6 +151,44 @@ export function describeReleasedState(clusterOf: () => Cluster): void {
     await until(hasId, 'the tables with triggers are known, so that the INSERT is followed by no reset')
   })
 
+  describe('a lone SET', () => {
+    const REFUSED = 'released and reset right after it'
+
+    async function inZone(zone: string) {
+      await runAll(clusterOf(), 'primary', `SET GLOBAL time_zone = '${zone}'`)
+      onTestFinished(() => runAll(clusterOf(), 'primary', 'SET GLOBAL time_zone = DEFAULT'))
+      const { db } = await alone()
+      return { db, send: (sql: string) => db.pool.promise().query(sql) }
+    }
+
+    test('is accepted if it repeats a setting, also as the first statement', async () => {
+      const { db, send } = await inZone('+02:00')
+      await send("SET time_zone = '+02:00'")
+      await send(`SET SESSION sql_mode = '${await scalar(db.session(), 'SELECT @@sql_mode')}'`)
+      await send(`SET NAMES utf8mb4 COLLATE ${await scalar(db.session(), 'SELECT @@collation_connection')}`)
+
+      const others = ["SET time_zone = '+00:00'", "SET time_zone = '+02:00', @a = 1", 'SET NAMES utf8mb4 COLLATE utf8mb4_bin']
+      for (const sql of others) await expect(send(sql)).rejects.toThrow(REFUSED)
+    })
+
+    test('is refused if it names only the character set, because that changes the collation', async () => {
+      const { db } = await alone()
+      const collation = 'SELECT @@collation_connection'
+
+      expect(await inCheckout(db, 'SET NAMES utf8mb4', collation)).not.toBe(await inCheckout(db, collation))
+      await expect(db.pool.promise().query('SET NAMES utf8mb4')).rejects.toThrow(REFUSED)
+    })
+
+    test.each(['pool', 'read pool'])('is refused if a hook of the %s may have changed the setting', async which => {
+      const { db, send } = await inZone('+00:00')
+      await send("SET time_zone = '+00:00'")
+
+      const pool = which === 'pool' ? db.pool : db.replica.pool
+      pool.on('connection', connection => connection.query("SET time_zone = '+09:00'"))
+      await expect(pool.promise().query("SET time_zone = '+00:00'")).rejects.toThrow(REFUSED)
+    })
+  })
+
   test('a statement that expects a variable of the connection event is not logged', async () => {
     const { db, log } = await alone()
     db.pool.on('connection', connection => connection.query("SET @tenant = 'shop'"))
