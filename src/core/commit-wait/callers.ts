@@ -177,11 +177,8 @@ export class Callers {
     const { clock, cluster, router } = this.#context
     if (clock.now() < bookmark.waitsFrom) return
 
-    // 1. Query the ceiling's position if it is not known. Another query may supply it meanwhile.
-    if (this.positionOf(ceiling) === undefined) {
-      const queried = await untilAborted(this.#queries.fetch(), signal)
-      if (this.positionOf(ceiling) === undefined) ceiling.position = queried
-    }
+    // 1. Learn the ceiling's position.
+    if (this.positionOf(ceiling) === undefined) await this.query(ceiling, signal)
     const position = this.positionOf(ceiling)
     if (position === undefined || hasApplied(node, position)) return
 
@@ -193,6 +190,12 @@ export class Callers {
 
     // 3. Back off if it is still behind.
     if (!hasApplied(node, position)) bookmark.waitsFrom = clock.now() + BACKOFF_FACTOR * budgetMs
+  }
+
+  /** Asks the primary for the ceiling's position. Another query may supply it meanwhile. */
+  async query(ceiling: Ceiling, signal: AbortSignal | undefined): Promise<void> {
+    const queried = await untilAborted(this.#queries.fetch(), signal)
+    if (this.positionOf(ceiling) === undefined) ceiling.position = queried
   }
 
   /** Ignores a position of an earlier primary, or from before a crash, because it says nothing about the current log. */

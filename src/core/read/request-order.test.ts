@@ -4,6 +4,7 @@ import { describe, expect, test, vi } from 'vitest'
 import { SimulatedCluster } from '../../../proof/simulated/cluster.js'
 import { type SimulatedDatabaseConfig, simulatedDatabase } from '../../../proof/simulated/simulated-database.js'
 import type { ReadOptions, SimulatedSession } from '../../../proof/simulated/simulated-session.js'
+import { sendRead } from '../../../proof/simulated/statements.js'
 import { simulatedWorld } from '../../../test/engines/simulated-world.js'
 import { notReady } from '../routing/degrade.js'
 import { fastest } from '../routing/fastest.js'
@@ -319,6 +320,27 @@ describe('no read fails for the rule', () => {
 
     // The first read has its answer already.
     expect((await during(() => reads)).slice(1)).toMatchObject(Array(7).fill([{ value: '1' }]))
+  })
+
+  test("if a job's reads exceed the limit for the primary, just after it has waited for a replica in vain", async () => {
+    const { cluster, db, during, write } = await newWorld({ nodes: ALONE, ladder: [fastest({ maxInFlight: 2 })] })
+    const { executor } = db.core
+    const job = db.session()
+    const readPool = (options?: object) =>
+      executor.read(job, { side: 'replica', ...options }, (lease, node, form) =>
+        sendRead({ lease, target: executor.targetOf(node), signal: undefined }, ['k'], form),
+      )
+    cluster.pauseReplay('b')
+    await write()
+    await during(() => readPool({ ladder: [...singleReplica('a', 0), primary()] }))
+    await during(() => readPool())
+    expect(job.lastOutcome).toMatchObject({ node: 'a', reason: 'behind' })
+
+    cluster.server('a').readDelayMs = 3_000
+    const reads = Promise.all(Array.from({ length: 20 }, () => readPool()))
+    cluster.resumeReplay('b')
+
+    expect(await during(() => reads)).toMatchObject(Array(20).fill([{ value: '1' }]))
   })
 })
 

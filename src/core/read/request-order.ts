@@ -33,7 +33,7 @@ import type { Node } from '../node/node.js'
 import { Position } from '../position/position.js'
 import { entriesOf, type Fence, opens, splitPosition } from '../routing/fence.js'
 import { isReadable } from '../routing/pick-replica.js'
-import { fallsBackToPrimary, usesOnlyPrimary } from '../routing/primary.js'
+import { fallsBackToPrimary, limitsPrimary, usesOnlyPrimary } from '../routing/primary.js'
 import type { FenceChange, Raise, Walk } from '../routing/walk.js'
 import { Bookmark, type Ceiling, neededOn, type Seen, type Source } from '../session/bookmark.js'
 import type { Session } from '../session/session.js'
@@ -212,13 +212,14 @@ export class RequestRead {
   /** The higher fence for a read that {@link allows} has kept from `source`. Rejects only at its signal. */
   async raise(walk: Walk, source: Source): Promise<FenceChange> {
     const { clock } = this.#context
-    const { fence, raise, signal } = walk.request
+    const { fence, ladder, raise, signal } = walk.request
     const ceiling = neededOn(requestSourceOf(source), this.#read.seen)!
 
     const startedAt = clock.now()
     const { bookmark } = this.#read
-    if (bookmark instanceof LastingBookmark) await this.#waitToReturn(bookmark, source.node, ceiling, signal)
-    else await this.#queryIfDue(source.node, ceiling, signal)
+    if (!(bookmark instanceof LastingBookmark)) await this.#queryIfDue(source.node, ceiling, signal)
+    else if (startedAt >= bookmark.waitsFrom) await this.#waitToReturn(bookmark, source.node, ceiling, signal)
+    else if (ladder.some(limitsPrimary)) await this.#queryForTakeover(ceiling, signal)
     walk.waitedMs += clock.now() - startedAt
 
     return { fence: this.#join(fence, ceiling), raise: { ceiling, withoutPrimary: raise?.withoutPrimary ?? fence } }
@@ -288,7 +289,6 @@ export class RequestRead {
   ): Promise<void> {
     const { clock } = this.#context
     const startedAt = clock.now()
-    if (startedAt < bookmark.waitsFrom) return
 
     bookmark.lagMs = replica.replay.lagMs
     await this.#callers.wait(bookmark, replica, ceiling, signal, startedAt < bookmark.longWaitsFrom ? MAX_WAIT_MS : LONG_WAIT_MS)
@@ -298,6 +298,15 @@ export class RequestRead {
     if (waitedMs > MAX_WAIT_MS) bookmark.longWaitsFrom = now + LONG_WAIT_PAUSE_FACTOR * waitedMs
     bookmark.waitsFrom = Math.min(bookmark.waitsFrom, now + Math.max(QUERY_EVERY_MS, 2 * waitedMs))
 
+    if (this.#callers.positionOf(ceiling) === undefined) await checkPrimary(this.#context, signal)
+  }
+
+  /**
+   * For a read that does not wait, and may have to queue for a slot on the primary. A replica can take it out of that queue only
+   * by a known position. Otherwise the user's limit would fail a burst of reads, although the replica has long caught up.
+   */
+  async #queryForTakeover(ceiling: Ceiling, signal: AbortSignal | undefined): Promise<void> {
+    if (this.#callers.positionOf(ceiling) === undefined) await this.#callers.query(ceiling, signal)
     if (this.#callers.positionOf(ceiling) === undefined) await checkPrimary(this.#context, signal)
   }
 

@@ -73,6 +73,11 @@ export function fallsBackToPrimary(rung: Rung): boolean {
   return usesPrimary(rung) && !rulesOf(rung).pins
 }
 
+/** Whether the user has limited the rung's reads on the primary, so that a read may fail for lack of a slot. */
+export function limitsPrimary(rung: Rung): boolean {
+  return rulesOf(rung).hasDefaultLimits === false
+}
+
 export function hasDefaultLimits({ maxInFlight, turnMs }: PrimaryOptions): boolean {
   return maxInFlight === undefined && turnMs === undefined
 }
