@@ -11,12 +11,20 @@
  * 3. From the replica, if a hook or a setting has changed the level. The primary then repeats the first statement, whose answer
  *    the application has not seen yet (`MovableTransaction.hasWrongIsolation`).
  */
+import type { Scope } from '../../../core/execution/execution-context.js'
+import type { StatementOptions } from '../options/query-options.js'
 import type { SqlStatements } from '../send/statements.js'
+import type { SqlClassified } from '../statement/classified.js'
 import type { SqlTypes } from '../statement/sql-types.js'
-import type { ClientStatement } from './held-connection.js'
+
+interface Begin {
+  readonly classified: SqlClassified
+  readonly scope: Scope
+  readonly options: StatementOptions
+}
 
 /** Whether the transaction that `begin` opens may use a replica only as long as it can still move to the primary. */
-export function mustStayMovable<T extends SqlTypes>(begin: ClientStatement<T>, statements: SqlStatements<T>): boolean {
+export function mustStayMovable<T extends SqlTypes>(begin: Begin, statements: SqlStatements<T>): boolean {
   if (!statements.hasDefaultGuarantee) return false
 
   const { scope, options, classified } = begin
