@@ -6,8 +6,11 @@ export type Engine = 'postgres' | 'mysql'
 export type Rows = Record<string, unknown>[]
 export type Query = (sql: string) => Promise<Rows>
 
-/** For the limits of drivers and ORMs. On a busy machine their defaults could fail the plain pools, too. */
-export const LONG_TIMEOUT_MS = 10 * PATIENCE_MS
+/**
+ * For the limits of drivers and ORMs. On a busy machine their defaults could fail the plain pools, too, and the queue for a single
+ * connection may advance for minutes. `Tally` finds a queue that stands still.
+ */
+export const LONG_TIMEOUT_MS = 30 * PATIENCE_MS
 
 export interface Pool {
   readonly query: Query

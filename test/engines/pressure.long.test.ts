@@ -24,8 +24,8 @@ if (TIDEMARK_PRESSURE_POOLER && !hasPooler) {
   throw new Error(`TIDEMARK_PRESSURE_POOLER must be "pgbouncer" or unset, not "${TIDEMARK_PRESSURE_POOLER}"`)
 }
 
-/** An engine's batches share its cluster, so they run in turn. The limit lets every scene hang and be reported. */
-const BATCH = { concurrent: false, timeout: 20 * scale * PATIENCE_MS }
+/** The limit lets every scene hang and be reported. */
+const BATCH = { timeout: 40 * scale * PATIENCE_MS }
 
 function testTable(engine: Engine): void {
   let servers: Servers
@@ -46,7 +46,8 @@ function testTable(engine: Engine): void {
   }
 }
 
-describe.concurrent('two pools finish what plain pools finish', () => {
+// The engines take turns. Together their rows would slow the one event loop until a login could miss its deadline.
+describe('two pools finish what plain pools finish', () => {
   describe(hasPooler ? 'behind PgBouncer' : 'on PostgreSQL', () => testTable('postgres'))
   if (!hasPooler) describeFlavor('mysql', 'without a pooler', () => testTable('mysql'))
 })
