@@ -43,7 +43,12 @@ export const TWO_POOLS_MUTANTS: readonly SourceMutant[] = [
     ],
   ]),
   ...mutantsOf('src/engines/sql/send/statements.ts', [
-    ['update-takes-spare', 'share: shareOfStatement(classified, options),', '', locked("updates of Sequelize's replication")],
+    [
+      'update-takes-spare',
+      'share: shareOfStatement(classified, options),',
+      '',
+      locked('updates through db.pool beside Sequelize'),
+    ],
   ]),
   ...mutantsOf('src/core/read/silent-primary.ts', [
     ['late-poll-makes-stale', ' || !isLongSilent(primary)', '', silent('a stall makes no read stale')],

@@ -58,6 +58,12 @@ async function withSequelize({ engine, login, options }: Servers): Promise<Appli
   }
 }
 
+/** Unlike Sequelize's own statements, these check out no client. */
+async function besideSequelize(servers: Servers): Promise<Application> {
+  const application = await withSequelize(servers)
+  return { ...application, write: sql => DRIVERS[servers.engine].query(application.db.pool, sql) }
+}
+
 async function withTypeorm({ engine, cluster, options }: Servers): Promise<Application> {
   const replication = { master: { url: cluster.url('primary') }, slaves: [{ url: cluster.url(REPLICA) }] }
   const orm = await new DataSource({ type: engine, poolSize: MAX, replication }).initialize()
@@ -81,6 +87,7 @@ describeEachEngine(
       ['updates through db.pool', (servers: Servers) => withPools(servers, db => db.pool), UPDATE],
       ["updates of Sequelize's replication", withSequelize, UPDATE],
       ["reads of Sequelize's replication", withSequelize, COUNT],
+      ['updates through db.pool beside Sequelize', besideSequelize, UPDATE],
       ["updates of TypeORM's replication", withTypeorm, UPDATE],
       ["reads of TypeORM's replication", withTypeorm, COUNT],
     ] as const)("leave a connection for an author's read: %s", async ([, open, sql]) => {
