@@ -13,13 +13,15 @@ import { IN_TRANSACTION, statusOf } from '../driver/server-status.js'
 import type { Wire } from '../driver/wire.js'
 import { READ_ONLY, READ_WRITE, ROLLBACK } from '../server/internal-queries.js'
 import { analyse } from '../statement/analyse.js'
-import { createdTemporaryTable, redefinedTable, writtenTable } from '../statement/changed-table.js'
+import { redefinedTable, writtenTable } from '../statement/changed-table.js'
 import type { Statement } from '../statement/statement.js'
 
 type Send = () => Promise<QueryOutcome>
 
 /** The same under every `completion_type`. */
 const COMMIT = 'COMMIT AND NO CHAIN NO RELEASE'
+/** A MERGE table passes its writes on to real tables. */
+const MERGES = / UNION=\(/
 
 const TOO_LATE =
   'a transaction of the read pool can create or drop temporary tables only if it begins with such a statement, because it is read-only otherwise. Create the first table before any read, or use the write pool'
@@ -30,7 +32,7 @@ const MAY_WRITE =
 
 export class TemporaryTables {
   readonly #wire: Wire
-  /** Names that are known to lead to a temporary table. The server is asked about any other. */
+  /** Names that the server has confirmed as those of temporary tables. It is asked about any other. */
   readonly #names = new Set<string>()
   /** `chosen`: the application has named the access mode. `undefined`: no BEGIN has opened a transaction. */
   #transaction: 'read-only' | 'writable' | 'chosen' | undefined
@@ -46,7 +48,7 @@ export class TemporaryTables {
   /** Runs each statement of the application by `send`, or refuses it. Never rejects. */
   run(statement: Statement, text: string, send: Send): Promise<QueryOutcome> {
     if (!this.#inTransaction) this.#transaction = this.#beginAgain = undefined
-    if (statement.hasTemporaryDdl && !statement.isMulti && !selectsFromCode(text)) return this.#define(text, send)
+    if (statement.hasTemporaryDdl && !statement.isMulti && !selectsFromCode(text)) return this.#define(send)
 
     const redefined = statement.changesCatalog && !statement.isMulti ? redefinedTable(text) : undefined
     if (redefined !== undefined) return this.#redefine(redefined, send)
@@ -80,13 +82,10 @@ export class TemporaryTables {
     this.#hasPendingLevel = false
   }
 
-  async #define(text: string, send: Send): Promise<QueryOutcome> {
-    const created = createdTemporaryTable(text)
-    if (created === undefined) this.forget()
-
-    const outcome = await (this.#inTransaction ? this.#inOpenTransaction(send) : this.#whileWritable(send))
-    if (created !== undefined && outcome.error === undefined) this.#names.add(created)
-    return outcome
+  #define(send: Send): Promise<QueryOutcome> {
+    // Even a CREATE may drop a table: MariaDB's OR REPLACE does so before it fails.
+    this.forget()
+    return this.#inTransaction ? this.#inOpenTransaction(send) : this.#whileWritable(send)
   }
 
   /** Such a statement commits the open transaction, even for a temporary table. But a read-only one would refuse it first. */
@@ -111,7 +110,8 @@ export class TemporaryTables {
     if (this.#names.has(name)) return true
 
     const [row] = await this.#wire.query(`SHOW CREATE TABLE \`${name}\``).catch(() => [])
-    if (row?.['Create Table']?.startsWith('CREATE TEMPORARY ')) this.#names.add(name)
+    const definition = row?.['Create Table'] ?? ''
+    if (definition.startsWith('CREATE TEMPORARY ') && !MERGES.test(definition)) this.#names.add(name)
     return this.#names.has(name)
   }
 

@@ -1,14 +1,13 @@
 /**
- * Finds the one table that a statement creates or changes. Any other form, and a name with a database, gives `undefined`.
+ * Finds the one table that a statement changes. Any other form, and a name with a database, gives `undefined`.
  * Names keep their case, because `Notes` and `notes` are two tables on most servers.
  */
 import { tokenize } from './tokenize.js'
 
 /** A word or a quoted name, without quotes inside. The driver would replace a placeholder by a name that the text does not show. */
-const NAME = '(?!(?:into|ignore|table|low_priority|high_priority|delayed) )(?:`|(?=[\\w$\\u0080-\\uffff]))([^\\s`"]+) (?!\\.)'
+const NAME = '(?!(?:into|ignore|table|low_priority|high_priority|delayed) )(?:`|(?=[\\w$\\u0080-\\uffff]))([^\\s`"]+) (?![.?])'
 const form = (pattern: string): RegExp => new RegExp(`^${pattern.replace('NAME', () => NAME)}`, 'i')
 
-const CREATES = [form('create (?:or replace )?temporary table (?:if not exists )?NAME')]
 const WRITES = [
   form('(?:insert|replace) (?:(?:low_priority|high_priority|delayed|ignore|into) )*NAME'),
   form('update (?:(?:low_priority|ignore) )*NAME(?:as \\S+ )?set '),
@@ -22,10 +21,6 @@ const REDEFINES = [
 ]
 /** A MERGE table passes its writes on to other tables, and a sequence counts for all connections. */
 const REACHES_FURTHER = / (?:union|nextval|next value) /i
-
-export function createdTemporaryTable(text: string): string | undefined {
-  return nameIn(tokensOf(text), CREATES)
-}
 
 /** For INSERT, REPLACE, UPDATE and DELETE. */
 export function writtenTable(text: string): string | undefined {
