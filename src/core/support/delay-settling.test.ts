@@ -1,4 +1,5 @@
-import { expect, test } from 'vitest'
+import { createRequire } from 'node:module'
+import { expect, test, vi } from 'vitest'
 import { delaySettling } from './delay-settling.js'
 
 const nextTurn = () => new Promise(resolve => setImmediate(resolve))
@@ -18,4 +19,17 @@ test.each<[string, (promise: Promise<number>) => Promise<unknown>]>([
 
 test('a rejection arrives too', async () => {
   await expect(delaySettling(Promise.reject(new Error('failed')), () => undefined)).rejects.toThrow('failed')
+})
+
+test('a library that has replaced the global Promise gets one of its own', async () => {
+  const Bluebird: PromiseConstructor = createRequire(import.meta.url)('bluebird')
+  vi.stubGlobal('Promise', Bluebird)
+  const delayed = delaySettling(
+    Bluebird.resolve(nextTurn()).then(() => 1),
+    () => undefined,
+  )
+  vi.unstubAllGlobals()
+
+  expect(delayed).toBeInstanceOf(Bluebird)
+  expect(await delayed).toBe(1)
 })

@@ -5,6 +5,8 @@
  * though the original has a handler. Silencing the new one would instead hide a failure that nobody handles. So the original is
  * left alone until somebody subscribes to the new promise.
  */
+import { isPromise } from 'node:util/types'
+
 class LazyPromise<T> extends Promise<T> {
   #start: (() => void) | undefined
 
@@ -35,6 +37,9 @@ class LazyPromise<T> extends Promise<T> {
 
 /** Settles as `promise` does, but only after the `wait` that follows it. Keeps members that a library has added, such as `json()`. */
 export function delaySettling<T>(promise: Promise<T>, wait: () => Promise<void> | undefined): Promise<T> {
+  // If a library such as Bluebird has replaced the global Promise, its `then` never reads `constructor`.
+  if (!isPromise(Promise.resolve())) return promise.finally(wait)
+
   const added = Object.entries(promise)
     .filter(([name]) => !(name in Promise.prototype))
     .map(([name, member]) => [name, typeof member === 'function' ? member.bind(promise) : member])
