@@ -184,6 +184,21 @@ describeEachFlavor('switchover', flavor => {
     await next
   })
 
+  test('with default options, a read-only transaction that keeps its snapshot does not wait with the writes', async () => {
+    await using db = await open({ ...PATIENT, guarantee: undefined })
+    await setReadOnly(true)
+    const write = db.session().query('INSERT INTO notes VALUES (9)')
+
+    try {
+      await Promise.race([write, hasWaiters(db, 1)])
+      await db.session().transaction(each => each.query('SELECT id FROM notes'), { readOnly: true })
+      expect(db.stats()).toMatchObject({ reads: { onPrimary: { isolation: 1 } }, failoverWaits: { waiting: 1 } })
+    } finally {
+      await setReadOnly(false)
+    }
+    await write
+  })
+
   test('a list of statements that was refused halfway is not sent again', async () => {
     await using db = await open({ failoverWaitMs: 1_000, pool: { multipleStatements: true } })
     const gate = await db.session().pool.promise().getConnection()

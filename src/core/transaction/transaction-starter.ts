@@ -4,6 +4,7 @@ import type { Served } from '../events/outcome.js'
 import type { EngineNode, Lease } from '../execution/engine.js'
 import { type ExecutionContext, type NodeLease, needsOf, type Scope } from '../execution/execution-context.js'
 import { FailoverRetry } from '../execution/failover-retry.js'
+import type { PrimaryNeed } from '../execution/failover-wait.js'
 import type { Fences } from '../execution/fences.js'
 import type { PrimaryAccess } from '../execution/primary-access.js'
 import { checkArrived } from '../execution/primary-replaced.js'
@@ -23,6 +24,8 @@ import type { TransactionLink } from './transaction-steps.js'
 export interface BeginOptions extends RouteOptions {
   /** The transaction only reads, so any node that has the session's writes may run it. Default false. */
   readonly readOnly?: boolean | undefined
+  /** Without `readOnly`: whether it must wait for a primary that takes writes. Default `write`. */
+  readonly need?: PrimaryNeed | undefined
 }
 
 interface StarterParts<L extends Lease, N extends EngineNode<L>> extends TransactionContext<L> {
@@ -96,10 +99,10 @@ export class TransactionStarter<L extends Lease, N extends EngineNode<L>> {
     return { result, outcome: read.outcome! }
   }
 
-  #primaryToWrite(session: Session | undefined, { signal, share }: BeginOptions): Promise<NodeLease<L>> {
+  #primaryToWrite(session: Session | undefined, { need = 'write', signal, share }: BeginOptions): Promise<NodeLease<L>> {
     const retry = new FailoverRetry(this.#parts.failover)
     const attempt = async (): Promise<NodeLease<L>> => {
-      const leased = await this.#parts.primary.acquireOrWait({ need: 'write', retry, signal, session, share })
+      const leased = await this.#parts.primary.acquireOrWait({ need, retry, signal, session, share })
       return leased === undefined ? attempt() : checkArrived(session, leased)
     }
     return this.#parts.gate.whenReady(session, signal, attempt, true)

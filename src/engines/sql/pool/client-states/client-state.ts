@@ -1,5 +1,6 @@
 /** What a checked-out client and its states know of each other. `../checkout.ts` lists the states and their transitions. */
 import type { Scope } from '../../../../core/execution/execution-context.js'
+import type { PrimaryNeed } from '../../../../core/execution/failover-wait.js'
 import type { ScopeId } from '../../../../core/token/scope.js'
 import type { StatementOptions } from '../../options/query-options.js'
 import type { SqlStatements } from '../../send/statements.js'
@@ -15,7 +16,11 @@ export type Running<T extends SqlTypes> = Promise<StatementResult<T['result']>>
 export type StreamStatement<T extends SqlTypes> = () => ClientStatement<T>
 
 /** Where a client needs a connection. `readOnly`: on any server that has the session's writes. Otherwise on the primary. */
-export type HoldOptions = StatementOptions & { readonly readOnly?: boolean; readonly scopes?: readonly ScopeId[] | undefined }
+export type HoldOptions = StatementOptions & {
+  readonly readOnly?: boolean
+  readonly need?: PrimaryNeed
+  readonly scopes?: readonly ScopeId[] | undefined
+}
 
 export interface ClientState<T extends SqlTypes> {
   /** Whether the client would go on after the loss of its connection. */

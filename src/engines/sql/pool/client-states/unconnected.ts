@@ -60,7 +60,10 @@ export function holdConnectionFor<T extends SqlTypes>(
 ): Promise<unknown> {
   const { scope, options, classified, reason } = statement
   const { hint } = classified.statement
-  const readOnly = plain?.isDeferred || (beginsReadOnly(statement) && reason !== 'isolation')
+  // A primary that is read-only for a backup or a switchover can still keep a snapshot.
+  if (reason === 'isolation') return client.holdConnection(scope, { ...options, readOnly: false, need: 'read' }, plain)
+
+  const readOnly = plain?.isDeferred || beginsReadOnly(statement)
   // The options of `session.transaction()` may say `readOnly` although its isolation level needs the primary.
   if (!readOnly) return client.holdConnection(scope, copyWith(options, { readOnly }), plain)
 
