@@ -24,7 +24,7 @@ import type { TransactionLink } from './transaction-steps.js'
 export interface BeginOptions extends RouteOptions {
   /** The transaction only reads, so any node that has the session's writes may run it. Default false. */
   readonly readOnly?: boolean | undefined
-  /** Without `readOnly`: whether it must wait for a primary that takes writes. Default `write`. */
+  /** @internal Without `readOnly`: whether it must wait for a primary that takes writes. Default `write`. */
   readonly need?: PrimaryNeed | undefined
 }
 
