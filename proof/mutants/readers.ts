@@ -2,7 +2,8 @@
 import { mutantsOf, type SourceMutant } from './mutant.js'
 
 const rule = (name: string) => ['test/orm/readers/readers.long.test.ts', `readers, on PostgreSQL with ${name}`] as const
-const REFUSAL = rule('Knex a reader is refused by name if its reads would change on another replica, and all keep their pools')
+const refusal = (orm: string) =>
+  rule(`${orm} a reader is refused by name if its reads would change on another replica, and all keep their pools`)
 const SEVERAL = rule('TypeORM each of several readers supplies a replica, its pool size and its hooks')
 const ENUMS = rule('one ORM Sequelize parses arrays of enums that are created after attach(), on every server')
 const SILENT_PRIMARY = rule("one ORM Sequelize's first read gets its types from a replica while the primary is silent")
@@ -21,11 +22,17 @@ export const READERS_MUTANTS: readonly SourceMutant[] = [
       'reader-writes',
       "return this.#engine.checkOut(this.#poolOf('replica'))",
       'return this.#engine.checkOut(db.eventual.pool)',
-      REFUSAL,
+      refusal('Sequelize'),
+    ],
+    [
+      'reader-writes-without-client',
+      "this.isReader ? this.#poolOf('replica') : this.db.pool",
+      'this.db.eventual.pool',
+      refusal('Knex'),
     ],
   ]),
   ...mutantsOf('src/orm/attach/readers/readers.ts', [
-    ['reader-with-other-database', 'if (refusal !== undefined) throw refusal', '', REFUSAL],
+    ['reader-with-other-database', 'if (refusal !== undefined) throw refusal', '', refusal('Knex')],
     ['reader-gets-first-hooks', 'return named ?? this.#firstReader', 'return this.#firstReader', SEVERAL],
     ['primary-gets-readers-hooks', "if (sideOfNode(node) === 'primary') return this.#writer", '', SEVERAL],
   ]),
@@ -35,7 +42,7 @@ export const READERS_MUTANTS: readonly SourceMutant[] = [
     ['type-ids-not-shared', '{ oidParserMap } of managers', '{ oidParserMap } of [manager]', ENUMS],
   ]),
   ...mutantsOf('src/orm/attach/open-attachments.ts', [
-    ['reader-with-other-hook', 'await lifecycle.compareConnections()', '', REFUSAL],
+    ['reader-with-other-hook', 'await lifecycle.compareConnections()', '', refusal('Knex')],
   ]),
   ...mutantsOf('src/orm/attach/lifecycle.ts', [
     [
