@@ -18,7 +18,7 @@ function documentsIn(folder: string): string[] {
     .flatMap(entry => (entry.isDirectory() ? documentsIn(join(folder, entry.name)) : join(folder, entry.name)))
 }
 
-const folders = files.filter(entry => !entry.includes('.') && entry !== 'dist' && entry !== 'LICENSE')
+const folders = files.filter(entry => !entry.includes('.') && entry !== 'dist/bundle' && entry !== 'LICENSE')
 const documents = [...files, ...folders.flatMap(documentsIn)].filter(path => path.endsWith('.md'))
 
 test('there are documents in the package', () => {
