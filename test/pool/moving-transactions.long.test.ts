@@ -1,5 +1,6 @@
 /** Under READ COMMITTED, a read-only transaction moves to the primary whenever its replica cannot go on. */
 import type pg from 'pg'
+import Cursor from 'pg-cursor'
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { NeedsPrimaryError, type Tidemark } from '../../src/engines/postgres/index.js'
 import { primary, replica, wait } from '../../src/index.js'
@@ -151,9 +152,34 @@ describe('it moves', () => {
     expect(await notes().finally(() => cluster.thaw('replica-1'))).toEqual(ON_PRIMARY)
     expect(session.lastOutcome).toMatchObject({ node: 'primary', reason: 'replica-failed' })
   })
+
+  test("when its replica falls silent before a cursor's first row, and the client hears of no error", async () => {
+    const own = await openFor(cluster, { pollTimeoutMs: 6_000 })
+    const { client, notes } = await begun(undefined, undefined, own)
+    const heard: unknown[] = []
+    client.on('error', error => heard.push(error)).on('end', () => heard.push('end'))
+
+    await cluster.freeze('replica-1')
+    const reading = client.query(new Cursor(NOTES)).read(10)
+    expect(await reading.finally(() => cluster.thaw('replica-1'))).toEqual(ON_PRIMARY)
+    expect(await notes()).toEqual(ON_PRIMARY)
+    expect(heard).toEqual([])
+  })
 })
 
 describe('it stays', () => {
+  test('with a cursor that has delivered a row, although its replica misses a poll', async () => {
+    const own = await openFor(cluster, { pollTimeoutMs: 6_000 })
+    const { client } = await begun(undefined, undefined, own)
+    const cursor = client.query(new Cursor(`${NOTES}, (values (1), (2)) as twice`))
+    expect(await cursor.read(1)).toEqual(ON_REPLICA)
+
+    await cluster.freeze('replica-1')
+    const isMissed = () => own.status().some(({ role, usable }) => role !== 'primary' && !usable)
+    await until(isMissed, 'the replica has missed a poll').finally(() => cluster.thaw('replica-1'))
+    expect(await cursor.read(10)).toEqual(ON_REPLICA)
+  })
+
   test.each([
     ['a cursor', 'begin read only', ['declare c cursor for select 1']],
     ['a snapshot', 'begin isolation level repeatable read read only', []],

@@ -133,6 +133,32 @@ describeRule("a replica's failure never reaches the application", options, serve
       .finally(() => servers.cluster.thaw('primary'))
   })
 
+  test('a read that has got an idle connection to a silent replica moves to the primary', async () => {
+    await using table = await Table.open(servers, { except: withoutReplicaReads, options: { pollTimeoutMs: 8_000 } })
+
+    // Cells share their application's pool, so each holds one of its connections until all have one.
+    const holdConnection = async (cell: Cell, untilAllHold: () => Promise<unknown>) => {
+      const client = await DRIVERS[servers.engine].checkOut(cell.application.db.pool)
+      await client.query('START TRANSACTION READ ONLY')
+      const isOnReplica = cell.nodeOf(await client.query(WHERE)) === REPLICA
+      if (isOnReplica) await untilAllHold()
+      await client.query('COMMIT').finally(client.release)
+      return isOnReplica
+    }
+
+    await table
+      .each(async (cell, together) => {
+        await cell.untilOnReplica()
+        const untilAllHold = () => together(() => {})
+        if (cell.path === 'proxy') await untilAllHold()
+        else await until(() => cell.request(() => holdConnection(cell, untilAllHold)), 'the replica runs the transaction')
+
+        await together(() => servers.cluster.freeze(REPLICA))
+        expect(cell.nodeOf(await cell.read(WHERE))).toBe('primary')
+      })
+      .finally(() => servers.cluster.thaw(REPLICA))
+  })
+
   test('a restart fails no read and emits no error, and a replica with a new collation version serves nothing', async () => {
     await using table = await Table.open(servers, { except: withoutReplicaReads })
     const { cluster, engine } = servers

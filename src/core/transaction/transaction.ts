@@ -121,6 +121,8 @@ export class Transaction<L extends Lease, K extends L = L> implements PublicTran
   readonly #use: Use<L>
   readonly #source: Source
   readonly #record: TransactionRecord<L>
+  /** See {@link cutIfSilent}. */
+  #movableUse: Use<L> | undefined
   #isFresh = true
   #isLost = false
   #hasSnapshot = false
@@ -262,7 +264,25 @@ export class Transaction<L extends Lease, K extends L = L> implements PublicTran
     this.#record.takeSharesOf(earlier.#record)
   }
 
+  /**
+   * Closes the connection if its replica stops answering before {@link keepIfSilent} or the release. It is for a wait outside
+   * {@link run} after which the primary can still take over. Nothing else would end that wait.
+   */
+  cutIfSilent(): void {
+    this.#movableUse ??= this.#host.inFlight.enter(this.node, this.kept, true)
+  }
+
+  get isCutIfSilent(): boolean {
+    return this.#movableUse !== undefined
+  }
+
+  keepIfSilent(): void {
+    if (this.#movableUse !== undefined) this.#host.inFlight.leave(this.#movableUse)
+    this.#movableUse = undefined
+  }
+
   release(discard = false): void {
+    this.keepIfSilent()
     this.node.load.noteWorkEnded()
     this.#host.inFlight.leave(this.#use)
     this.#record.letGo()

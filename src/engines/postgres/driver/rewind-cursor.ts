@@ -23,16 +23,27 @@ interface Cursor extends EventEmitter {
   close: unknown
 }
 
+export interface CursorRetry {
+  willRetry(error: unknown): boolean
+  onRewound(): void
+  /** Called at the first row, or at once for a submittable that cannot start over. */
+  onSpent(): void
+}
+
 /**
  * Call it before anything else wraps the submittable's methods. If the cursor fails before it has delivered a row, and
  * `willRetry` returns true, the cursor never learns of the error. It is then like one that has not been sent, and its pending
  * reads stay pending.
  */
-export function rewindOnFailure(submittable: Submittable, willRetry: (error: unknown) => boolean, onRewound: () => void): void {
+export function rewindOnFailure(submittable: Submittable, { willRetry, onRewound, onSpent }: CursorRetry): void {
   const cursor = (submittable.cursor ?? submittable) as Cursor
   const { _getRows, _sendRows, close } = cursor
-  if (!Array.isArray(cursor._queue) || typeof _getRows !== 'function' || typeof _sendRows !== 'function') return
+  if (!Array.isArray(cursor._queue) || typeof _getRows !== 'function' || typeof _sendRows !== 'function') {
+    onSpent()
+    return
+  }
 
+  cursor.once('row', onSpent)
   const { handleError, handleReadyForQuery, callback } = submittable
   let running: Read | undefined
   let hasSentRows = false

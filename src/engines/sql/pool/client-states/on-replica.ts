@@ -39,7 +39,7 @@ export class OnReplica<T extends SqlTypes> implements ClientState<T> {
   }
 
   get outlivesConnection(): boolean {
-    return this.#transaction?.canMove === true
+    return this.#transaction?.canMove === true || this.#replica.transaction.isCutIfSilent
   }
 
   async run(given: ClientStatement<T>): Running<T> {

@@ -11,6 +11,7 @@ import { logRetry, publishReroute, rerouteFor, staysOnReplica } from './retry-on
 /**
  * Sends a cursor or a stream, and resolves to its error, if any. After an error before the first row it may call `willRetry`. If
  * that returns true, it must hide the error from the application, and is called again with a connection to the primary.
+ * Once it could not start again, it must call `keepIfSilent()` of the connection's transaction.
  */
 export type StreamWork<T extends SqlTypes, C> = (
   connection: C,
@@ -67,7 +68,7 @@ async function runOnPrimary<T extends SqlTypes, C extends SqlHeldConnection<T>>(
   }
 }
 
-/** Runs the stream once more on the primary if the replica fails before the first row. */
+/** Runs the stream once more on the primary if the replica fails or stops answering before the first row. */
 async function runOnReplica<T extends SqlTypes, C extends SqlHeldConnection<T>>(
   client: Client<T, C>,
   state: OnReplica<T>,
@@ -86,6 +87,7 @@ async function runOnReplica<T extends SqlTypes, C extends SqlHeldConnection<T>>(
     return reroute !== undefined
   }
 
+  if (mayRetry) replica.transaction.cutIfSilent()
   try {
     const failure = await work(replica, statement, willRetry)
     if (reroute === undefined) return failure
@@ -97,6 +99,7 @@ async function runOnReplica<T extends SqlTypes, C extends SqlHeldConnection<T>>(
       : reconnect(client, replica, first.scope, reroute)
     await moving.catch(() => Promise.reject(cause))
   } finally {
+    replica.transaction.keepIfSilent()
     if (replica.transaction.isLost) state.streamLost(first)
     releaseIfDone(client, replica)
   }
