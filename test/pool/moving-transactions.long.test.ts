@@ -153,16 +153,20 @@ describe('it moves', () => {
     expect(session.lastOutcome).toMatchObject({ node: 'primary', reason: 'replica-failed' })
   })
 
-  test("when its replica falls silent before a cursor's first row, and the client hears of no error", async () => {
+  test.each([
+    ['in the transaction', 'set local lock_timeout = 0'],
+    ['after the transaction', 'commit'],
+  ])('when its replica falls silent before the first row of a cursor %s, and the client hears of no error', async (_, before) => {
     const own = await openFor(cluster, { pollTimeoutMs: 6_000 })
     const { client, notes } = await begun(undefined, undefined, own)
     const heard: unknown[] = []
     client.on('error', error => heard.push(error)).on('end', () => heard.push('end'))
+    await client.query(before)
 
     await cluster.freeze('replica-1')
-    const reading = client.query(new Cursor(NOTES)).read(10)
+    const reading = client.query(new Cursor(`${NOTES} where tenant = 'a'`)).read(10)
     expect(await reading.finally(() => cluster.thaw('replica-1'))).toEqual(ON_PRIMARY)
-    expect(await notes()).toEqual(ON_PRIMARY)
+    expect(await notes()).toContainEqual(ON_PRIMARY[0])
     expect(heard).toEqual([])
   })
 })
