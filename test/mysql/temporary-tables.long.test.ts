@@ -1,4 +1,4 @@
-/** Names that look like those of a read pool's temporary tables, but lead to real ones. */
+/** Ways from a read pool's temporary tables to real ones: names that look temporary, and views that write. */
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { tidemark } from '../../src/engines/mysql/index.js'
 import { type Cluster, startMysqlCluster } from '../../src/testing/index.js'
@@ -8,7 +8,16 @@ import { PATIENCE_MS, runAll } from './open-database.js'
 const SCHEMA = [
   ...['notes', 'notes1'].map(name => `CREATE TABLE ${name} (id int) ENGINE = MyISAM`),
   'CREATE TABLE merged (id int) ENGINE = MERGE UNION = (notes)',
+  'CREATE TABLE visits (id int)',
+  'CREATE FUNCTION visit() RETURNS int DETERMINISTIC BEGIN INSERT INTO visits VALUES (1); RETURN 1; END',
+  'CREATE FUNCTION count_visits() RETURNS int DETERMINISTIC RETURN (SELECT COUNT(*) FROM visits)',
+  'CREATE VIEW visiting AS SELECT visit() AS id',
+  'CREATE VIEW Nested AS SELECT id FROM visiting',
+  'CREATE VIEW counting AS SELECT count_visits() AS id',
+  'CREATE DATABASE other',
+  'CREATE VIEW other.counting AS SELECT app.visit() AS id',
 ]
+const CREATE = 'CREATE TEMPORARY TABLE own (id int)'
 const READ_ONLY = /read.only/i
 
 describeEachFlavor("the read pool's temporary tables", flavor => {
@@ -20,7 +29,8 @@ describeEachFlavor("the read pool's temporary tables", flavor => {
   afterAll(() => cluster?.close())
 
   async function checkOut() {
-    const db = await tidemark({ primary: cluster.url('primary'), pollTimeoutMs: PATIENCE_MS, logger: { warn() {} } })
+    const patient = { pollTimeoutMs: PATIENCE_MS, connectTimeoutMs: PATIENCE_MS }
+    const db = await tidemark({ primary: cluster.url('primary'), ...patient, logger: { warn() {} } })
     const connection = await db.replica.pool.promise().getConnection()
     onTestFinished(() => {
       connection.release()
@@ -54,6 +64,35 @@ describeEachFlavor("the read pool's temporary tables", flavor => {
     await runInTurn(connection, 'BEGIN', 'CREATE TEMPORARY TABLE copied LIKE merged')
 
     await expect(connection.query(write)).rejects.toThrow(READ_ONLY)
+  })
+
+  test.for(['BEGIN', 'SET autocommit = 0'])('after %s and a temporary table, no view writes', async begin => {
+    const connection = await checkOut()
+    await runInTurn(connection, begin, `${CREATE} SELECT id FROM visits`)
+
+    const writes = [
+      () => connection.query('SELECT id FROM visiting'),
+      () => connection.query('SELECT id FROM Nested'),
+      () => connection.query('SELECT id FROM other.counting'),
+      () => connection.query('SELECT id FROM ??', ['visiting']),
+      () => connection.execute('SELECT id FROM visiting WHERE id = ?', [1]),
+      () => connection.query('SET @id = (SELECT id FROM visiting)'),
+      () => connection.query('INSERT INTO own SELECT id FROM visiting'),
+      () => connection.query('CALL anything()'),
+      () => connection.query("PREPARE visits FROM 'SELECT id FROM visiting'"),
+    ]
+    for (const write of writes) await expect(write(), String(write)).rejects.toThrow(READ_ONLY)
+
+    await runInTurn(connection, 'DESCRIBE visiting', 'INSERT INTO own SELECT id FROM counting')
+    expect((await connection.query('SELECT id FROM own'))[0]).toEqual([{ id: 0 }])
+  })
+
+  test('only a view that does not write can fill a new temporary table', async () => {
+    const connection = await checkOut()
+
+    await expect(connection.query(`${CREATE} SELECT id FROM visiting`)).rejects.toThrow('the view visiting')
+    await connection.query(`${CREATE} SELECT id FROM counting`)
+    expect((await connection.query('SELECT id FROM own'))[0]).toEqual([{ id: 0 }])
   })
 })
 

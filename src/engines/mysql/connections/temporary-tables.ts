@@ -4,7 +4,7 @@
  *
  * Outside a transaction, the session is writable for that one statement. A transaction cannot change its access mode. If it has
  * done nothing yet, it begins again as a writable one, which its client cannot notice. The server then no longer refuses writes,
- * so until its end only those to the connection's temporary tables are sent.
+ * so until its end only those to the connection's temporary tables are sent. `writing-views.ts` stops the writes that a view hides.
  */
 import { ConfigurationError } from '../../../core/support/errors.js'
 import { isReadOnlyError } from '../driver/driver-errors.js'
@@ -62,6 +62,11 @@ export class TemporaryTables {
 
     this.#hasPendingLevel ||= statement.setsNextTransaction
     return send()
+  }
+
+  /** Whether the server might let the statement write, if it were the next one. */
+  liftsReadOnly(statement: Statement): boolean {
+    return statement.hasTemporaryDdl === true || (this.#transaction === 'writable' && this.#inTransaction)
   }
 
   /** Call it when a name may no longer lead to its temporary table, as after a reset. */

@@ -26,6 +26,12 @@ export class DriverCall {
     return this.#input
   }
 
+  /** The text with its positional values, as the connection would send it. Throws the driver's error for a bad value. */
+  textOn(connection: Connection): string {
+    const { sql, values } = typeof this.#input === 'string' ? { sql: this.#input, values: undefined } : this.#input
+    return connection.format(sql, this.#values ?? values)
+  }
+
   sendOn(connection: Connection, done?: (error: unknown, rows?: unknown, fields?: unknown) => void): EventEmitter {
     // `execute` reads the values only once its statement is prepared.
     if (this.method === 'execute') this.copyArguments()

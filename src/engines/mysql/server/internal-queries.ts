@@ -62,11 +62,17 @@ export const ROLLBACK = 'ROLLBACK AND NO CHAIN NO RELEASE'
 const OF_APPLICATION = "NOT IN ('sys', 'mysql', 'information_schema', 'performance_schema')"
 
 /** Views, tables with triggers, stored functions and sequences. Their code may leave state that a statement's text does not show. */
-export const NAMES_WITH_CODE = `SELECT LOWER(table_name) AS name, table_type AS kind FROM information_schema.TABLES
-    WHERE table_schema ${OF_APPLICATION} AND table_type IN ('VIEW', 'SEQUENCE')
-  UNION SELECT LOWER(event_object_table), 'TRIGGER' FROM information_schema.TRIGGERS WHERE trigger_schema <> 'sys'
-  UNION SELECT LOWER(routine_name), 'FUNCTION' FROM information_schema.ROUTINES
+export const NAMES_WITH_CODE = `SELECT LOWER(table_name) AS name, table_type AS kind, table_schema AS db, table_name AS exact
+    FROM information_schema.TABLES WHERE table_schema ${OF_APPLICATION} AND table_type IN ('VIEW', 'SEQUENCE')
+  UNION SELECT LOWER(event_object_table), 'TRIGGER', NULL, NULL FROM information_schema.TRIGGERS WHERE trigger_schema <> 'sys'
+  UNION SELECT LOWER(routine_name), 'FUNCTION', NULL, NULL FROM information_schema.ROUTINES
     WHERE routine_schema <> 'sys' AND routine_type = 'FUNCTION' LIMIT 1000000`
+
+/** Opens a view with all that it uses, and reads no row. Each server finds its limit for lock waits in one of the comments. */
+export function openViewQuery(db: string, name: string): string {
+  const view = [db, name].map(part => `\`${part.replaceAll('`', '``')}\``).join('.')
+  return `/*M! SET STATEMENT lock_wait_timeout = 1 FOR */ SELECT /*+ SET_VAR(lock_wait_timeout = 1) */ 1 FROM ${view} LIMIT 0`
+}
 
 /** On MariaDB, an INSERT into such a table sets `LASTVAL()`. */
 export const NAMES_WITH_SEQUENCE = `SELECT LOWER(table_name) AS name FROM information_schema.COLUMNS
