@@ -44,6 +44,9 @@ const RECOVERY_CONFLICT = new Set([
   '40P01', // deadlock_detected, with the startup process
 ])
 
+/** Whether a standby has ended a statement or its connection in order to apply the primary's changes. */
+export const isRecoveryConflict = (error: unknown): boolean => RECOVERY_CONFLICT.has(codeOf(error))
+
 const UNREACHABLE = new Set([
   '57P01', // admin_shutdown
   '57P02', // crash_shutdown

@@ -12,7 +12,7 @@ import type { Observation } from '../../../../core/position/timeline.js'
 import type { Clock } from '../../../../core/support/clock.js'
 import { ConfigurationError } from '../../../../core/support/errors.js'
 import { LateError } from '../../driver/dialer.js'
-import { codeOf } from '../../driver/driver-errors.js'
+import { codeOf, isRecoveryConflict } from '../../driver/driver-errors.js'
 import { observationOf } from '../../server/position-query.js'
 import type { Connections } from '../application/connections.js'
 import type { Identifier } from '../identify/identifier.js'
@@ -72,7 +72,8 @@ export class Prober {
       if (error instanceof ConfigurationError) throw error
       const seen = (await this.#probePool(error, deadline)) ?? this.#answeredSince(startedAt) ?? this.#aliveBy(error, startedAt)
       if (seen === undefined) throw error
-      if (!(error instanceof LateError)) {
+      // After a late answer or a recovery conflict, the next poll's connection will probably work.
+      if (!(error instanceof LateError) && !isRecoveryConflict(error)) {
         node.health.setLimitation(
           `does not let the monitor connect, so its position is queried through the application's pool. Reason: ${(error as Error)?.message}`,
         )
