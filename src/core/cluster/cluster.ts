@@ -111,6 +111,8 @@ export class Cluster extends ClusterPositions {
    * listeners. Ignores an observation that is older than the previous one, or from a server that the address has left.
    */
   observe(node: Node, seen: Observation): void {
+    // Even a late poll counts here, because the answers that overtake it lack this fact.
+    node.position.noteCascade(seen)
     const isLate = seen.sentAt < node.health.observedAt
     // Behind a balanced address, a late answer may be the newest one of its server.
     if (isLate && node.balanced) this.noteServer(node, seen)

@@ -12,6 +12,7 @@ import { whyNoPrimary } from './why-refused.js'
 type Server = Partial<
   Pick<Claim, 'decided' | 'isStray' | 'restartedAt' | 'senders'> & Record<'unanswered' | 'observedAt' | 'record', number>
 > & {
+  readonly cascade?: Node['position']['cascade']
   readonly writes?: number
   readonly follows?: number
 }
@@ -27,14 +28,15 @@ interface Process {
 /** The servers are called a, b, c and d. The result is frozen, so a rule that changes it throws. */
 function evidenceOf(servers: readonly Server[], { starts, hasRested, by }: Process = {}): Evidence {
   const claims = new Claims()
-  const nodes = servers.map(({ writes, follows, decided = 0, unanswered = 0, observedAt = 100, record, ...ofClaim }, i) => {
+  const nodes = servers.map((server, i) => {
+    const { writes, follows, decided = 0, unanswered = 0, observedAt = 100, record, cascade, ...ofClaim } = server
     const timelineId = writes ?? follows!
     const timeline = lineageOf(SYSTEM, timelineId)
     const node = new Node({ id: 'abcd'[i]! })
     node.noteIdentity(answer(writes ? 'primary' : 'replica', 0, 0, { incarnation: node.id }))
     if (unanswered === 0) node.setProblem(undefined)
     Object.assign(node.health, { reachable: unanswered === 0, unanswered, observedAt })
-    Object.assign(node.position, { timeline, decided, record: record ?? timelineId })
+    Object.assign(node.position, { timeline, decided, record: record ?? timelineId, cascade })
     if (writes) {
       const before = { at: 10 * timelineId - 5, applied: 0n, timeline, incarnation: node.id, role: 'replica' } as const
       claims.enter(node, timelineId, timeline, answer('primary', 0, 10 * timelineId, { decided, incarnation: node.id }), before)
@@ -52,7 +54,13 @@ const NEW = { writes: 2 }
 const SILENT = { ...OLD, unanswered: SILENT_AFTER }
 const RESTARTED = { ...OLD, restartedAt: 50 }
 const STRAY = { ...NEW, isStray: true }
-const WITH_CASCADE = { ...NEW, senders: { count: 1, sincePromotion: 0, lastReplayedAt: undefined } }
+const WITH_CASCADE = { ...NEW, senders: { pids: ['7'], sincePromotion: 0, lastReplayedAt: undefined } }
+/** As a user without `pg_monitor` sees b. The WAL sender 7 was there while `incarnation` was a standby. */
+const withSenders = (pids: string[], incarnation = 'b') => ({
+  ...NEW,
+  senders: { pids, sincePromotion: undefined, lastReplayedAt: undefined },
+  cascade: { incarnation, pids: ['7'], sentAt: 0 },
+})
 const [OF_OLD, OF_NEW] = [{ follows: 1 }, { follows: 2 }]
 const decided = (server: Server, number = 1) => ({ ...server, decided: number })
 const STARTS = { starts: true } as const
@@ -84,6 +92,8 @@ test.for<[string, string, Server[], Process?]>([
   ['decision: use b', "an operator's does not wait for a poll", [OLD, decided(NEW, 1_000)]],
 
   ['followed: use b', 'a standby was pointed at the stray', [OLD, STRAY, OF_NEW]],
+  ['followed: use b', 'one of its WAL senders is new', [OLD, withSenders(['7', '8']), OF_NEW, OF_NEW]],
+  ['followed: use b', 'a process ID from before its restart means nothing', [OLD, withSenders(['7'], 'earlier'), OF_NEW]],
   ['followed: use b', 'against a decision for the primary', [decided(OLD), NEW, OF_NEW]],
   ['followed: use c', 'against a decision for a third', [OLD, decided(STRAY), { writes: 3 }, { follows: 3 }]],
   ['followed: refuse split-brain', 'two write the followed timeline', [OLD, NEW, NEW, OF_NEW]],
@@ -101,6 +111,7 @@ test.for<[string, string, Server[], Process?]>([
 
   ['incumbent: use a', 'beside a promoted server', [OLD, NEW]],
   ['incumbent: use a', 'it is polled before a decision counts', [OLD, decided(NEW)]],
+  ['incumbent: use a', 'the promoted server had its only WAL sender as a standby', [OLD, withSenders(['7']), OF_NEW]],
   ['incumbent: use a', 'beside the old primary', [NEW, OLD, OF_OLD]],
   ['incumbent: use a', 'the operator outweighs a standby', [decided(OLD, 1_000), NEW, OF_NEW]],
   ['incumbent: keep', 'it has missed two polls', [{ ...OLD, unanswered: 2 }, NEW]],

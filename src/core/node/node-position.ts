@@ -31,6 +31,8 @@ export class NodePosition {
   namesTimeline = false
   /** The newest timeline ID that the node is known to have followed, or to have a record of. */
   record: number | undefined
+  /** The last `Observation.cascadePids`, which outlast a promotion. They mean nothing in another incarnation. */
+  cascade: { readonly incarnation: string; readonly pids: readonly string[]; readonly sentAt: number } | undefined
 
   /** The node's last reported GTID set. `undefined`: the server has no GTIDs. */
   executed: Executed | undefined
@@ -98,6 +100,12 @@ export class NodePosition {
   noteRecord({ record, epoch }: Observation, isSameIncarnation: boolean): void {
     const earlierRecord = isSameIncarnation ? this.record : undefined
     this.record = Math.max(earlierRecord ?? 0, record ?? 0, epoch ?? 0)
+  }
+
+  /** Records who streams from a standby, if this is the newest answer that reports it. */
+  noteCascade({ incarnation, cascadePids, sentAt }: Observation): void {
+    if (cascadePids === undefined || sentAt < (this.cascade?.sentAt ?? sentAt)) return
+    this.cascade = { incarnation, pids: cascadePids, sentAt }
   }
 
   /** Records a GTID set and its source. What the set proves is decided by {@link credit}. */

@@ -54,6 +54,8 @@ export interface Observation {
   readonly startedAt?: number | undefined
   /** @internal Who streams from a promoted server. Default: not reported in this answer. */
   readonly senders?: Senders | undefined
+  /** @internal The process IDs of a standby's WAL senders. Default: not reported in this answer. */
+  readonly cascadePids?: readonly string[] | undefined
   /** On the timeline `epoch` of `system`: the offset up to which readers of this node see all writes. `undefined`: not known. */
   readonly applied: bigint | undefined
   /** @internal Up to which offset replicas can have a primary's log. Default: `applied`. */
@@ -79,7 +81,8 @@ export interface Observation {
 
 /** @internal The replication connections of a promoted server. `failover/followers.ts` says what they prove. */
 export interface Senders {
-  readonly count: number
+  /** The process IDs of their WAL senders. */
+  readonly pids: readonly string[]
   /** How many of them were opened after the promotion. `undefined`: the user may not see that. */
   readonly sincePromotion: number | undefined
   /** The time of the last commit that the server has replayed, in seconds on the clock of the server that made it. */

@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import type { Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.js'
 import { grantsFor } from '../../../src/engines/postgres/server/grants.js'
+import { parseLsn } from '../../../src/engines/postgres/server/lsn.js'
 import { quorum } from '../../../src/index.js'
 import { openProxy } from '../../../src/proxy/open-proxy.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
@@ -31,10 +32,14 @@ async function open(config: Partial<TidemarkConfig> = {}): Promise<Tidemark> {
   return db
 }
 
+function openAs(username: string, config: Partial<TidemarkConfig> = {}): Promise<Tidemark> {
+  const urlOf = (name: string) => Object.assign(new URL(cluster.url(name)), { username, password: 'pw' }).href
+  return open({ nodes: cluster.nodes.map(name => ({ name, url: urlOf(name) })), ...config })
+}
+
 /** A process whose user has only the privileges of `tidemark grants`. */
 function openModest(): Promise<Tidemark> {
-  const urlOf = (name: string) => Object.assign(new URL(cluster.url(name)), { username: 'app', password: 'pw' }).href
-  return open({ nodes: cluster.nodes.map(name => ({ name, url: urlOf(name) })) })
+  return openAs('app')
 }
 
 async function openIdle(): Promise<Tidemark> {
@@ -60,6 +65,14 @@ async function cascadeFollows(): Promise<void> {
   const hasFollowed = async () =>
     (await cluster.query('replica-2', 'SELECT FROM pg_stat_wal_receiver WHERE received_tli = 2')).length
   await until(async () => (await hasFollowed()) === 1, 'the cascading standby follows')
+}
+
+/** Writes a note, and waits until the process knows that replica-1 has it. That answer is newer than this call. */
+async function untilPolledAgain(db: Tidemark): Promise<void> {
+  const [before] = await cluster.query<{ lsn: string }>('primary', 'SELECT pg_current_wal_insert_lsn() AS lsn')
+  await cluster.query('primary', SAVE)
+  await cluster.caughtUp()
+  await until(() => parseLsn(db.status()[1]!.applied ?? '0/0') > parseLsn(before!.lsn), 'replica-1 was polled again')
 }
 
 async function promoteWithCascade(): Promise<void> {
@@ -138,6 +151,31 @@ test('a running process keeps its primary beside a stray with a cascading standb
   const started = await open()
   await expect.poll(() => writerOf(started)).toBe('primary')
   expect(await cluster.query('replica-1', 'SELECT FROM notes')).toEqual([])
+})
+
+test('a running process without pg_monitor keeps its primary too, until a standby connects to the stray', async () => {
+  await startWithCascade()
+  await cluster.query('primary', "CREATE ROLE bare LOGIN PASSWORD 'pw'; GRANT ALL ON notes TO bare")
+  await cluster.caughtUp()
+  const config = { guarantee: 'latest', idleAfterMs: 600_000 } as const
+  const [modest, bare] = [await openAs('app', config), await openAs('bare', config)]
+
+  // Only a later poll can tell of the cascading standby's new connection.
+  await cluster.restart('replica-2')
+  await cluster.query('primary', SAVE)
+  await cluster.caughtUp()
+  await untilPolledAgain(modest)
+
+  await promoteWithCascade()
+  await until(() => modest.status()[2]!.timeline === 2, 'the process has seen whom the standby follows')
+  for (const db of [modest, bare]) {
+    await until(() => db.status()[1]!.role === 'primary', 'the process has seen the promotion')
+    await expect.poll(() => writerOf(db)).toBe('primary')
+  }
+  expect(await cluster.query('replica-1', 'SELECT FROM notes')).toHaveLength(2)
+
+  await cluster.restart('replica-2')
+  await expect.poll(() => writerOf(modest)).toBe('replica-1')
 })
 
 test('a quorum read that brings the first news of such a stray does not move the writes to it', async () => {

@@ -21,6 +21,7 @@ const INTERNAL_QUERIES: InternalQueries = {
        '0' AS segment_size, '0' AS block_size, true AS may_see,
        ${searchPath("pg_catalog.current_setting('search_path')")} AS search_path, ${VIEW}`),
   position,
+  poll: position,
   capture: position,
   latest: position,
   whichServer: position,

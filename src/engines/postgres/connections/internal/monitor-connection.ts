@@ -121,7 +121,7 @@ export class MonitorConnection {
       const sentAt = this.#clock.now()
       const query = async (internalQuery: InternalQuery) =>
         (await this.#within(deadline, client.query<PositionRow>({ ...internalQuery }), client)).rows[0]!
-      let row = await query(this.#cluster.needsDecisions(this.#node) ? internalQueries.check : internalQueries.position)
+      let row = await query(this.#cluster.needsDecisions(this.#node) ? internalQueries.check : internalQueries.poll)
       if (needsCheck(row, this.#node.role)) row = await query(internalQueries.check)
       learnRenumberedIds(identity.incarnation, row.stored)
       return observationOf(row, identity, sentAt, this.#clock.now())
