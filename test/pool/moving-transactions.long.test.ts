@@ -1,5 +1,6 @@
 /** Under READ COMMITTED, a read-only transaction moves to the primary whenever its replica cannot go on. */
-import type pg from 'pg'
+import { once } from 'node:events'
+import pg from 'pg'
 import Cursor from 'pg-cursor'
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { NeedsPrimaryError, type Tidemark } from '../../src/engines/postgres/index.js'
@@ -23,7 +24,11 @@ beforeAll(async () => {
   cluster = await startTenants({ max_standby_streaming_delay: '30s' })
   db = await openWaiting(cluster, { connectTimeoutMs: 20_000 })
 }, 120_000)
-afterEach(() => cluster.resume('replica-1').then(() => cluster.caughtUp()))
+afterEach(async () => {
+  for (const node of cluster.nodes) await cluster.thaw(node)
+  await cluster.resume('replica-1')
+  await cluster.caughtUp()
+})
 afterAll(async () => {
   await db?.close()
   await cluster?.close()
@@ -45,6 +50,19 @@ async function begun(settings: readonly (string | pg.QueryConfig)[] = [AS_TENANT
   })
   expect(result).toEqual(ON_REPLICA)
   return { session, client, notes }
+}
+
+/** Resolves when the monitor has found that a server of this role does not answer. */
+function untilMissed(on: Tidemark, role: 'primary' | 'replica'): Promise<unknown> {
+  const isMissed = () => on.status().some(node => !node.usable && (node.role === 'primary') === (role === 'primary'))
+  return until(isMissed, `the ${role} has missed a poll`)
+}
+
+/** Opens a cursor, and resolves when it has been sent. */
+async function sentCursor(client: pg.PoolClient): Promise<Cursor> {
+  const cursor = client.query(new Cursor(NOTES))
+  await until(() => Reflect.get(cursor, 'state') === 'submitted', 'the cursor is sent')
+  return cursor
 }
 
 describe('its local settings travel', () => {
@@ -169,6 +187,21 @@ describe('it moves', () => {
     expect(await notes()).toContainEqual(ON_PRIMARY[0])
     expect(heard).toEqual([])
   })
+
+  test('when its replica falls silent before a first statement that cannot start over, or a closed cursor', async () => {
+    const own = await openFor(cluster, { pollTimeoutMs: 6_000 })
+    const querying = await begun(undefined, undefined, own)
+    const closing = await begun(undefined, undefined, own)
+    for (const { client } of [querying, closing]) {
+      for (const each of ['commit', 'begin read only', AS_TENANT]) await client.query(each)
+    }
+
+    await cluster.freeze('replica-1')
+    await closing.client.query(new Cursor(NOTES)).close()
+    const [result] = await once(querying.client.query(new pg.Query(NOTES)), 'end')
+    expect(result.rows).toEqual(ON_PRIMARY)
+    for (const { notes } of [querying, closing]) expect(await notes()).toEqual(ON_PRIMARY)
+  })
 })
 
 describe('it stays', () => {
@@ -179,9 +212,34 @@ describe('it stays', () => {
     expect(await cursor.read(1)).toEqual(ON_REPLICA)
 
     await cluster.freeze('replica-1')
-    const isMissed = () => own.status().some(({ role, usable }) => role !== 'primary' && !usable)
-    await until(isMissed, 'the replica has missed a poll').finally(() => cluster.thaw('replica-1'))
+    await untilMissed(own, 'replica').finally(() => cluster.thaw('replica-1'))
     expect(await cursor.read(10)).toEqual(ON_REPLICA)
+  })
+
+  test('open after a cursor was closed unread, although its replica misses a poll', async () => {
+    const own = await openFor(cluster, { pollTimeoutMs: 6_000 })
+    const { client, notes } = await begun(undefined, undefined, own)
+
+    await cluster.freeze('replica-1')
+    const closing = (await sentCursor(client)).close()
+    await untilMissed(own, 'replica')
+    await cluster.thaw('replica-1')
+    await closing
+    expect(await notes()).toMatchObject([{ title: 'of a' }])
+  })
+
+  test('with a cursor that no primary could take over, although its replica misses a poll', async () => {
+    const own = await openFor(cluster, { pollTimeoutMs: 6_000 })
+    const { client } = await begun(undefined, undefined, own)
+    await cluster.freeze('primary')
+    await untilMissed(own, 'primary')
+
+    const cursor = await sentCursor(client)
+    await cluster.freeze('replica-1')
+    const reading = cursor.read(10)
+    await untilMissed(own, 'replica')
+    await cluster.thaw('replica-1')
+    expect(await reading).toEqual(ON_REPLICA)
   })
 
   test.each([

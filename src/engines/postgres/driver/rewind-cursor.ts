@@ -20,7 +20,7 @@ interface Cursor extends EventEmitter {
   _sendRows(): void
   _ifNoData(): void
   _rowDescription(): void
-  close: unknown
+  close(...args: unknown[]): unknown
 }
 
 export interface CursorRetry {
@@ -28,6 +28,7 @@ export interface CursorRetry {
   onRewound(): void
   /** Called at the first row, or at once for a submittable that cannot start over. */
   onSpent(): void
+  onClose(): void
 }
 
 /**
@@ -35,7 +36,7 @@ export interface CursorRetry {
  * `willRetry` returns true, the cursor never learns of the error. It is then like one that has not been sent, and its pending
  * reads stay pending.
  */
-export function rewindOnFailure(submittable: Submittable, { willRetry, onRewound, onSpent }: CursorRetry): void {
+export function rewindOnFailure(submittable: Submittable, { willRetry, onRewound, onSpent, onClose }: CursorRetry): void {
   const cursor = (submittable.cursor ?? submittable) as Cursor
   const { _getRows, _sendRows, close } = cursor
   if (!Array.isArray(cursor._queue) || typeof _getRows !== 'function' || typeof _sendRows !== 'function') {
@@ -54,6 +55,10 @@ export function rewindOnFailure(submittable: Submittable, { willRetry, onRewound
   cursor._sendRows = () => {
     hasSentRows = true
     _sendRows.call(cursor)
+  }
+  cursor.close = (...args) => {
+    onClose()
+    return close.apply(cursor, args)
   }
 
   submittable.handleError = (error, connection) => {

@@ -208,8 +208,11 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
     return waits ? before.then(() => this.#send(statement, plan)) : this.#send(statement, plan)
   }
 
-  /** Whether a transaction on a replica can move depends on its isolation level. Its first snapshot fixes that. */
-  queryIsolation({ statement }: Classified): Promise<void> | undefined {
+  /**
+   * Whether a transaction on a replica can move depends on its isolation level. Its first snapshot fixes that.
+   * Resolves to the query's error, if any.
+   */
+  queryIsolation({ statement }: Classified): Promise<unknown> | undefined {
     const { transaction } = this
     if (this.onPrimary || !statement.takesSnapshot || transaction.keepsSnapshot !== undefined) return undefined
     return this.#sendOwn(ISOLATION, ({ rows }) => {
@@ -218,13 +221,13 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
   }
 
   /** Sends a statement of our own in the open transaction. If it fails, the server refuses the application's next one. */
-  #sendOwn(input: QueryInput, take?: (result: pg.QueryResult) => void): Promise<void> | undefined {
+  #sendOwn(input: QueryInput, take?: (result: pg.QueryResult) => void): Promise<unknown> | undefined {
     if (!this.inTransaction || this.transaction.hasFailed) return undefined
     return new Promise(resolve => {
       send(this.lease.connection, input, undefined, (error, result) => {
         if (error) this.#ownError = error
         else take?.(result)
-        resolve()
+        resolve(error ?? undefined)
       })
     })
   }

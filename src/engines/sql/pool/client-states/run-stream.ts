@@ -87,7 +87,8 @@ async function runOnReplica<T extends SqlTypes, C extends SqlHeldConnection<T>>(
     return reroute !== undefined
   }
 
-  if (mayRetry) replica.transaction.cutIfSilent()
+  // Without a primary, only this replica can still answer.
+  if (mayRetry && client.statements.executor.cluster.primary?.usable) replica.transaction.cutIfSilent()
   try {
     const failure = await work(replica, statement, willRetry)
     if (reroute === undefined) return failure
