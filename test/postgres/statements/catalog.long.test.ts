@@ -1,6 +1,7 @@
 /** Tidemark learns names as statements use them, and relies on the server where the catalog may be wrong. */
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import pg from 'pg'
+import Cursor from 'pg-cursor'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import type { Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.js'
 import { appliedOn, primary, replica } from '../../../src/index.js'
@@ -188,6 +189,9 @@ describe('errors', () => {
       const session = db.session()
       await session.query('TABLE totals')
       expect(session.lastOutcome).toMatchObject({ node: 'primary', reroutes: 1 })
+
+      const cursor = new Cursor('SELECT pg_is_in_recovery() AS replica FROM (SELECT count(*) FROM totals) AS one')
+      expect(await withClient(db.session().pool, client => client.query(cursor).read(10))).toEqual([{ replica: false }])
     } finally {
       await other.end()
       await cluster.resume('replica-1')
