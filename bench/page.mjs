@@ -1,8 +1,7 @@
 // Writes the figures and charts of bench/README.md, docs/performance.md and the README, from the results in docs/data.
 // `npm run build:bench && node bench/page.mjs`. It prints the tables, too. To measure the results again first:
 //
-//   npm run --silent bench -- unleash --rounds 3 --json > docs/data/unleash.json
-//   npm run --silent bench -- unleash --only default --json > docs/data/unleash-default.json
+//   npm run --silent bench -- unleash --rounds 2 --json > docs/data/unleash.json
 //   npm run --silent bench -- unleash-cost --json > docs/data/unleash-cost.json
 //   npm run --silent bench -- relief --rate 120 --json > docs/data/relief.json
 //   npm run --silent bench -- primary --json > docs/data/primary.json
@@ -16,7 +15,7 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { isPublishable } from '../.tmp/bench/unleash/cost/result.js'
 import { costs, tables as costTables, isCurrent, savingSentence } from '../.tmp/bench/unleash/cost/tables.js'
-import { conditions, defaultSentence, defaultTable } from '../.tmp/bench/unleash/default-summary.js'
+import { defaultSentence, defaultTable } from '../.tmp/bench/unleash/default-summary.js'
 import { image as unleashImage, picture as unleashPicture } from '../.tmp/bench/unleash/picture.js'
 import { savingRange, tables as unleashTables } from '../.tmp/bench/unleash/tables.js'
 import { tables as latestTables } from './latest/tables.mjs'
@@ -33,7 +32,6 @@ const RELIEF_IMAGE = "![The primary's load with each approach, at 30 ms and 3 s 
 /** Each name is that of a file in docs/data, and of a block in bench/README.md. */
 const TABLES = {
   unleash: result => unleashTables(withoutBaseline(result)),
-  'unleash-default': result => `${unleashTables(withoutBaseline(result))}\n${conditions(result)}`,
   'unleash-cost': result => costTables(result, isCurrent),
   relief: result => reliefTables(withLag(result)),
   primary,
@@ -48,7 +46,6 @@ const TABLES = {
 /** Likewise for docs/performance.md. */
 const SUMMARIES = {
   unleash: result => `${unleashImage(result, 'pictures/unleash.svg')}\n\n${savingRange(result)}`,
-  'unleash-default': defaultTable,
   'unleash-cost': costs,
   relief: () => RELIEF_IMAGE,
   overhead: result => cpuInNode(withoutBaselineRatios(result)),
@@ -84,8 +81,9 @@ for (const [name, format] of Object.entries(TABLES)) {
   fill('../bench/README.md', name, `${format(result)}\n\n${where(result, `../docs/data/${name}.json`)}`)
 }
 for (const [name, format] of Object.entries(SUMMARIES)) fill('performance.md', name, format(resultOf(name)))
+fill('performance.md', 'unleash-default', defaultTable(resultOf('unleash')))
 fill('performance.md', 'sources', sources(Object.keys(SUMMARIES).map(name => ({ name, ...resultOf(name).machine }))))
-fill('../README.md', 'default-saving', defaultSentence(resultOf('unleash-default')))
+fill('../README.md', 'default-saving', defaultSentence(resultOf('unleash')))
 fill('../README.md', 'saving', savingSentence(resultOf('unleash-cost')))
 writeFileSync('pictures/unleash.svg', unleashPicture(resultOf('unleash')))
 writeFileSync('pictures/relief.svg', reliefPicture(withLag(resultOf('relief'))))

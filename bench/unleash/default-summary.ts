@@ -37,7 +37,7 @@ export function defaultTable(result: Result): string {
 }
 
 /** How far to trust the figures: the plain turns would agree without noise. */
-export function conditions(result: Result): string {
+function conditions(result: Result): string {
   const plain = PHASES.flatMap(phase => currentRows(result, phase).filter(({ mode }) => mode === PLAIN))
   const lowest = Math.min(...plain.map(({ primary }) => primary.min))
   const highest = Math.max(...plain.map(({ primary }) => primary.max))

@@ -32,11 +32,9 @@ export function savingRange(result: Result): string {
 
 /** One table per lag, and the size of the run. */
 export function tables({ turns, unleash, rate, rounds, sizes }: Result): string {
-  // A stored result of 0.14.0 lacks the lowest lag.
-  const phases = PHASES.filter(phase => phase in sizes)
   const method = [
     `Unleash ${unleash} at ${rate} requests per second, in ${roundsOf(rounds)}.`,
     `A turn warms up with ${count(sizes.warmUp)} requests, and measures ${count(sizes.low)} at low lag and ${count(sizes.spike)} in the spike.`,
   ]
-  return [...phases.map(phase => tableOf(phase, rowsOf(turns, phase))), method.join('\n')].join('\n\n')
+  return [...PHASES.map(phase => tableOf(phase, rowsOf(turns, phase))), method.join('\n')].join('\n\n')
 }

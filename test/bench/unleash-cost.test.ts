@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import { mainThreadOf, primaryShareOf } from '../../bench/unleash/cost/figures.js'
 import { isPublishable, MIN_ROUNDS, type Result, type Series, type Turn } from '../../bench/unleash/cost/result.js'
 import { costs, savingSentence, tables } from '../../bench/unleash/cost/tables.js'
-import { type Mode, PLAIN } from '../../bench/unleash/modes.js'
+import { DEFAULT, type Mode, PLAIN } from '../../bench/unleash/modes.js'
 
 const TURN = { seconds: 2, busy: 0.4, reads: { total: 0, onReplica: 0 }, readMs: 20, writeMs: 30, missed: 0, errors: [] }
 const ALONE = { primaryMs: 8, otherThreadsMs: 1, yardstickMs: 2, peakMb: 300, missed: 0, errors: [] }
@@ -41,7 +41,8 @@ test('Tidemark is compared with both plain variants, and the control with the fi
 test("each variant pays only for its own polling, also where a baseline's row is left out", () => {
   // Each turn of two seconds includes 2 × (10 + 40) ms of polling.
   const baseline = series('sessions', [800], { baseline: '0.7.0', idleMsPerSecond: 41 })
-  const result = resultOf(series(PLAIN, [600]), baseline, series('sessions', [700], { idleMsPerSecond: 11 }))
+  const sessions = series('sessions', [700], { idleMsPerSecond: 11 })
+  const result = resultOf(series(PLAIN, [600]), baseline, sessions, series(DEFAULT, [900]))
 
   expect(savingSentence(result)).toContain('24 % more CPU')
   expect(costs(result)).toMatch(/sessions +\| +1\.24 \|/)
@@ -49,11 +50,12 @@ test("each variant pays only for its own polling, also where a baseline's row is
   expect(tables(result)).toMatch(/sessions \(0\.7\.0\) +\| +1\.56 \|/)
 })
 
-test("the README's sentence has the saving and the price of sessions, and admits a missed write", () => {
+test("the README has the saving and the price of sessions, and the default's price, and admits a missed write", () => {
   const sessions = series('sessions', [750], { alone: { ...ALONE, primaryMs: 3.2 } })
-  const sentence = (last: Series) => savingSentence(resultOf(series(PLAIN, [600]), series('commit wait', [900]), last))
+  const sentence = (last: Series) => savingSentence(resultOf(series(PLAIN, [600]), series(DEFAULT, [900]), last))
 
-  expect(sentence(sessions)).toMatch(/CPU by 60 %.* 25 % more CPU on the application's main thread\.$/)
+  expect(sentence(sessions)).toMatch(/CPU by 60 %.* 25 % more CPU on the application's main thread\.$/m)
+  expect(sentence(sessions)).toMatch(/^The default takes 50 % more there\.$/m)
   expect(sentence({ ...sessions, full: turns([750], { missed: 2 }) })).toMatch(/by 60 %.* but users missed 2 of their own writes/)
 })
 

@@ -47,12 +47,9 @@ test("the default's summaries have its figure at each lag, the noise, and a miss
   expect(() => defaultSentence(resultOf(turn('sessions')))).toThrow('--only default')
 })
 
-test('a result has a table for each lag that it measured', () => {
-  const lagsOf = (sizes: object) =>
-    tables({ sizes, rounds: 1, turns: [turn(PLAIN)] } as unknown as Result).match(/(?<=With ).*? lag/g)
-
-  expect(lagsOf({ minimal: 600, low: 600, spike: 400 })).toEqual(['1 ms lag', '10 ms lag', '2 s lag'])
-  expect(lagsOf({ low: 600, spike: 400 })).toEqual(['10 ms lag', '2 s lag'])
+test('a result has a table for each lag', () => {
+  const result = { sizes: { minimal: 600, low: 600, spike: 400 }, rounds: 1, turns: [turn(PLAIN)] } as unknown as Result
+  expect(tables(result).match(/(?<=With ).*? lag/g)).toEqual(['1 ms lag', '10 ms lag', '2 s lag'])
 })
 
 test('a baseline runs the rows of the two pools only if it has them', () => {

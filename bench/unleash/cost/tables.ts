@@ -2,6 +2,7 @@
 import { count, milliseconds, percent, ratio, table } from '../../markdown.mjs'
 import { lagOf } from '../../relief/tables.mjs'
 import { unsaturatedMs } from '../../saturation.mjs'
+import { DEFAULT, type Mode } from '../modes.js'
 import { LAGS_MS } from '../result.js'
 import { type MainThread, mainThreadOf, pollingOf, primaryShareOf, replicaShareOf, sum } from './figures.js'
 import { type Result, type RowName, rowLabel, type Series, type SharedSeries } from './result.js'
@@ -44,18 +45,20 @@ const ALONE: readonly Column[] = [
   MEMORY,
 ]
 
-/** The README's sentence: what sessions save the primary, and what they add to the main thread, in the same run. */
+/** For the README: what sessions save the primary, and what they and the default add to the main thread, in the same run. */
 export function savingSentence({ series }: Result): string {
-  const sessions = series.find(each => each.mode === 'sessions' && isCurrent(each))!
-  const addedShare = mainThreadOf(sessions, series, 'moderate').ratio - 1
+  const current = (mode: Mode): Series => series.find(each => each.mode === mode && isCurrent(each))!
+  const addedBy = (mode: Mode): string => percent(mainThreadOf(current(mode), series, 'moderate').ratio - 1)
+  const sessions = current('sessions')
   const missed = missedBy(sessions)
 
   const saving = `cut the primary's CPU by ${percent(1 - primaryShareOf(sessions, series))}`
-  const price = `${percent(addedShare)} more CPU on the application's main thread`
+  const price = `${addedBy('sessions')} more CPU on the application's main thread`
   const writes = missed === 0 ? '' : `, but users missed ${missed} of their own writes`
   return [
     `With tokens and ${lagOf(LAGS_MS.low)}, [a second benchmark](docs/performance.md#what-the-application-pays) of Unleash shows that Tidemark`,
     `**${saving},** at the price of ${price}${writes}.`,
+    `The default takes ${addedBy(DEFAULT)} more there.`,
   ].join('\n')
 }
 
