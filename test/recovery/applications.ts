@@ -107,11 +107,12 @@ async function library(provider: Provider, setup: Setup): Promise<Application> {
     ...(isPooled && { monitor: MONITOR }),
   })
   db.pool.on('error', () => {})
-  const site = mode === 'sessions' ? await Site.open(db, {}) : undefined
+  // Commit wait needs the middleware too. Without it, reads use `latest`, and some lag sends them all to the primary.
+  const site = await Site.open(db, {})
 
   function serve({ method, statements, cookies }: Request): Promise<Response> {
     const handle = () => respond(run(provider.engine, db.pool, statements), () => db.currentSession?.freshness)
-    return site?.request(cookies, handle, { method }) ?? handle()
+    return site.request(cookies, handle, { method })
   }
 
   return {
@@ -121,7 +122,7 @@ async function library(provider: Provider, setup: Setup): Promise<Application> {
     serve,
     checkedOut: () => checkedOutOf(db),
     async close() {
-      await site?.close()
+      await site.close()
       await db.close()
     },
   }
