@@ -4,7 +4,7 @@ import { afterEach, expect, test } from 'vitest'
 import type { Tidemark } from '../../../src/engines/postgres/index.js'
 import { primary } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { DEFAULT_POLL_TIMEOUT, openWaiting, portOf, until, withPort } from '../../support/database.js'
+import { DEFAULT_POLL_TIMEOUT, openDatabase, openWaiting, portOf, until, warm, withPort } from '../../support/database.js'
 import { failure, settled } from '../../support/failover.js'
 import { untilLeading } from '../../support/promotion.js'
 import { type TcpProxy, tcpProxy } from '../../support/tcp-proxy.js'
@@ -46,7 +46,8 @@ test('a frozen primary is replaced: reads move on, everything else says that its
   await start()
   // No time-out is configured: nothing but the failover ends what is sent to the frozen server.
   // The uncertain session waits for one poll of the primary. If no server has taken over by then, its read is refused.
-  db = await openWaiting(cluster, { pool: { max: 20 }, pollTimeoutMs: 7_000 })
+  // A write that waits for a new connection or for the catalog is not sent to the frozen server, and succeeds on its successor.
+  db = await openDatabase(cluster, { pool: { max: 20, idleTimeoutMillis: 0 }, pollTimeoutMs: 7_000 })
   const [idle, busy, committing, reading] = await Promise.all([1, 2, 3, 4].map(() => db.pool.connect()))
   for (const client of [idle!, busy!, committing!, reading!]) await client.query('BEGIN')
   for (const client of [idle!, busy!, committing!]) await client.query(SAVE, ['in a transaction'])
@@ -55,7 +56,7 @@ test('a frozen primary is replaced: reads move on, everything else says that its
   // With more of the log than the promoted server, replica-2 could not follow it, and the takeover would need three polls.
   await cluster.pauseReceiver('replica-2')
   await cluster.caughtUp('replica-1')
-  await db.pool.query(COUNT, ['known from now on'])
+  await warm(db, COUNT, ['known from now on'])
   await warmUp(10)
 
   await cluster.freeze('primary')
