@@ -1,4 +1,5 @@
 /** The log of an application while its servers fail: exactly the lines that an operator needs, each once. */
+import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, expect, test } from 'vitest'
 import { systemClock } from '../../../src/core/support/clock.js'
 import type { Tidemark } from '../../../src/engines/postgres/index.js'
@@ -44,13 +45,11 @@ const untilLines = (count: number) =>
   }, `the log has ${count} lines`)
 
 /** Lets a minute pass: whatever else there is to tell would be told. */
-const aMinute = () => {
-  const end = aheadMs + 60_000
-  const passes = () => {
+async function aMinute(): Promise<void> {
+  for (let passedMs = 0; passedMs < 60_000; passedMs += 100) {
     aheadMs += 100
-    return aheadMs >= end
+    await sleep(20)
   }
-  return until(passes, 'a minute has passed')
 }
 
 test('a standby is promoted by mistake', async () => {
