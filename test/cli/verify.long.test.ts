@@ -346,9 +346,10 @@ test('a fence that is broken is reported as violations, in words, and by the exi
   onTestFinished(() => broken.remove())
   broken.patch('core/node/node-position.js', 'this.applied >= offset', 'true')
 
-  // The lag that verify injects comes and goes, and on a busy machine a path's few reads can all miss it.
+  // The lag that verify injects comes and goes, and on a busy machine a path's few reads can all miss it. A read can take
+  // seconds there, so this lag is long. It is half of the time for which verify waits until the replica has its table.
   await using cluster = await startCluster({ replicas: 1 })
-  await cluster.lag('replica-1', 4_000)
+  await cluster.lag('replica-1', 15_000)
   const urls = ['--primary', cluster.url('primary'), '--replica', cluster.url('replica-1')]
 
   const { code, stdout, stderr } = await broken.run(['verify', ...urls, ...LIGHT, '--duration', '6'])
