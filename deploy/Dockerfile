@@ -1,6 +1,6 @@
 # The proxy. Build it in the folder that holds the tarball of `npm pack`:
 #   docker build -f deploy/Dockerfile -t tidemark .
-FROM node:22-slim
+FROM node:26-slim
 WORKDIR /opt/tidemark
 COPY tidemark-*.tgz ./
 # Git ignores tarballs, so an older release may still be in the folder, and npm would install either one.

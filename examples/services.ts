@@ -2,7 +2,7 @@
 import type { Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import express, { type Express, type Request } from 'express'
-import PgBoss from 'pg-boss'
+import { PgBoss } from 'pg-boss'
 import { notReadyHandler, readYourWrites } from 'tidemark/express'
 import { betweenServices } from 'tidemark/http'
 import { type TidemarkConfig, tidemark } from 'tidemark/postgres'

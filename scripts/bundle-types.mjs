@@ -11,7 +11,7 @@ const compiled = fileURLToPath(new URL('../dist', import.meta.url))
 // different types, and the middleware would not accept the database.
 await build({
   input: entryPoints(compiled, '.d.ts'),
-  plugins: [dts({ dtsInput: true, tsconfig: false })],
+  plugins: [dts({ dtsOnly: true, generator: 'oxc', tsconfig: false })],
   external: id => !id.startsWith('.') && !isAbsolute(id),
   checks: { bundlerTimings: false },
   output: {

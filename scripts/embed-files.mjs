@@ -30,9 +30,8 @@ async function parser(from) {
     // It has nothing but types.
     ['export * from "@pgsql/types";', ''],
     ["import PgQueryModule from './libpg-query.js';", ''],
-    // `provided` is what `loadModule({ wasm })` sets.
-    ['function createModule() {', 'async function createModule() {'],
-    ['const module = provided;', 'const module = provided ??= await compileEmbedded();'],
+    // The first `loadModule()` gets the embedded copy, as if its caller had passed it.
+    ['const wasm = args[0]?.wasm;', 'const wasm = compiledWasm ? undefined : await (embedded ??= compileEmbedded());'],
     // The package loads the parser when it is imported. Tidemark loads it when it needs it.
     ['\ninstantiate();', ''],
   ]) {
@@ -43,6 +42,7 @@ async function parser(from) {
 ${notices}*/
 import { promisify } from 'node:util'
 import { brotliDecompress } from 'node:zlib'
+let embedded
 // Both steps run off the main thread. With one chunk for the whole result, the first takes one turn of the event loop.
 async function compileEmbedded() {
   const packed = Buffer.from('${wasm}', 'base64')

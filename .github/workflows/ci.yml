@@ -19,7 +19,7 @@ jobs:
     timeout-minutes: 90
     # `npm run setup:servers` needs Debian 12 and root. The tests kill servers: `--init` reaps their processes.
     container:
-      image: node:20-bookworm
+      image: node:26-bookworm
       options: --init --shm-size 1g
     steps:
       - uses: actions/checkout@v4
@@ -44,5 +44,5 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v4
         with:
-          node-version: lts/*
+          node-version: 26
       - run: bash .ci/as-user

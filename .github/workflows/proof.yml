@@ -17,9 +17,9 @@ jobs:
       fail-fast: false
       matrix:
         script: ['test:nightly', proof, 'fuzz -- --seconds 900']
-    # As in ci.yml: many tests need PgBouncer and HAProxy. That workflow covers the oldest supported Node.
+    # As in ci.yml: many tests need PgBouncer and HAProxy.
     container:
-      image: node:24-bookworm
+      image: node:26-bookworm
       options: --init --shm-size 1g
     steps:
       - uses: actions/checkout@v4

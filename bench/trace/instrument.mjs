@@ -19,7 +19,7 @@ export async function load(url, _context, nextLoad) {
 
   const file = url.slice(ROOT.length)
   const text = await readFile(new URL(url), 'utf8')
-  const { code, errors } = transformSync(file, instrument(file, text), { target: 'node20' })
+  const { code, errors } = transformSync(file, instrument(file, text), { target: 'node26' })
   if (errors.length > 0) throw new Error(`${file} does not compile: ${errors[0].message}`)
   return { format: 'module', source: code, shortCircuit: true }
 }

@@ -41,7 +41,7 @@ export async function withDeployment<T>(
   const redis = needsRedis(mode) ? await startRedis() : undefined
   const urls = { primary: (proxy ?? servers.primary).url, replica: servers.replica.url, redis: redis?.url }
   const config: AppConfig = { mode, baseline, isDryRun, migrates, ...urls }
-  const app = new Program(build.node, [build.app, JSON.stringify(config)])
+  const app = new Program(process.execPath, [build.app, JSON.stringify(config)])
 
   try {
     return await work({
@@ -66,7 +66,7 @@ async function startProxy({ primary, replica }: Servers, build: Build, isDryRun:
   const url = new URL(primary.url)
   url.port = await freePort()
   const options = ['--guarantee', 'commit-wait', '--listen', url.host, ...(isDryRun ? ['--no-replicas'] : [])]
-  const program = new Program(build.node, [build.cli, 'proxy', ...options, primary.url, replica.url])
+  const program = new Program(process.execPath, [build.cli, 'proxy', ...options, primary.url, replica.url])
   await program.printed(new RegExp(`:${url.port}\\b`))
   return { program, url: url.href }
 }

@@ -5,7 +5,6 @@ import { join, resolve } from 'node:path'
 
 export const UNLEASH_VERSION = '8.2.0'
 const PACKAGES = { 'unleash-server': UNLEASH_VERSION, pg: '8', redis: '5' }
-const MIN_NODE = 22
 
 /** An installed build of Tidemark. */
 export interface Build {
@@ -13,19 +12,8 @@ export interface Build {
   /** Releases up to 0.10.0 lack `db.replica.pool`. */
   readonly hasTwoPools: boolean
   /** The programs, as paths. */
-  readonly node: string
   readonly app: string
   readonly cli: string
-}
-
-/** This Node if Unleash supports it, or else the one that `npm run setup:servers` installs. */
-export function nodeForUnleash(): string {
-  if (Number.parseInt(process.versions.node, 10) >= MIN_NODE) return process.execPath
-  const own = resolve('.tmp/node-24/bin/node')
-  if (existsSync(own)) return own
-  throw new Error(
-    `Unleash needs Node ${MIN_NODE} or newer, not ${process.version}. Switch to one, or run 'npm run setup:servers'`,
-  )
 }
 
 export function installUnleash(folder: string): void {
@@ -39,7 +27,7 @@ export function packCheckout(folder: string): string {
 }
 
 /** Replaces `folder`, which must be inside Unleash's so that the application finds both packages. */
-export function installBuild(folder: string, tarball: string, node: string): Build {
+export function installBuild(folder: string, tarball: string): Build {
   rmSync(folder, { recursive: true, force: true })
   install(folder, { tidemark: `file:${resolve(tarball)}` })
 
@@ -47,7 +35,7 @@ export function installBuild(folder: string, tarball: string, node: string): Bui
   cpSync(new URL('./', import.meta.url), folder, { recursive: true })
   const { version } = JSON.parse(readFileSync(join(folder, 'node_modules/tidemark/package.json'), 'utf8'))
   const hasTwoPools = existsSync(join(folder, 'node_modules/tidemark/docs/two-pools.md'))
-  return { version, hasTwoPools, node, app, cli: join(folder, 'node_modules/.bin/tidemark') }
+  return { version, hasTwoPools, app, cli: join(folder, 'node_modules/.bin/tidemark') }
 }
 
 function install(folder: string, dependencies: Record<string, string>): void {

@@ -19,7 +19,7 @@ export async function prepare(servers: Servers, build: Build): Promise<Accounts>
   const accounts = await withDeployment(servers, { mode: PLAIN, build, migrates: true }, ({ port }) => createAccounts(port))
 
   const data = readFileSync('bench/unleash/data.sql', 'utf8')
-  const grants = execFileSync(build.node, [build.cli, 'grants', 'app'], { encoding: 'utf8' })
+  const grants = execFileSync(process.execPath, [build.cli, 'grants', 'app'], { encoding: 'utf8' })
   for (const text of [data, grants, 'vacuum analyze']) await queryOnce(servers.primary.adminUrl, text)
   return accounts
 }

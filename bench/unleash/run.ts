@@ -51,7 +51,7 @@ async function measure(stage: Stage, plain: Variant, variants: Variant[], { roun
     turns.push({ mode: variant.mode, baseline: variant.baseline, ...(await takeTurn(stage, variant)) })
   }
 
-  const machine = await machineOf(stage.servers, plain.build)
+  const machine = await machineOf(stage.servers)
   const result: Result = { machine, unleash: UNLEASH_VERSION, rate: stage.rate, rounds, sizes: stage.sizes, turns }
   return { result, table: tables(result) }
 }

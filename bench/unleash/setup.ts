@@ -1,11 +1,10 @@
 /** What `unleash` and `unleash-cost` share: their options, and the builds that they compare. */
-import { execFileSync } from 'node:child_process'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { machine, postgresOf } from '../machine.mjs'
 import type { DeploymentOptions } from './deployment.js'
-import { type Build, installBuild, installUnleash, nodeForUnleash, packCheckout, UNLEASH_VERSION } from './install.js'
+import { type Build, installBuild, installUnleash, packCheckout, UNLEASH_VERSION } from './install.js'
 import { type Mode, UNCHECKED } from './modes.js'
 import type { Servers } from './servers.js'
 
@@ -29,15 +28,14 @@ export type Variant = DeploymentOptions
 
 /** Installs Unleash, this checkout, and the build given with `--baseline`. */
 export function installBuilds({ baseline, keep, progress }: Options): { build: Build; other: Build | undefined } {
-  const node = nodeForUnleash()
   // Dying from the signal would skip the cleanup of the child processes and the folder.
   for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1))
 
   progress(`installing Unleash ${UNLEASH_VERSION}`)
   const folder = keep === undefined ? temporaryFolder() : resolve(keep, 'tidemark-unleash')
   installUnleash(folder)
-  const build = installBuild(join(folder, 'checkout'), packCheckout(folder), node)
-  const other = baseline === undefined ? undefined : installBuild(join(folder, 'baseline'), baseline, node)
+  const build = installBuild(join(folder, 'checkout'), packCheckout(folder))
+  const other = baseline === undefined ? undefined : installBuild(join(folder, 'baseline'), baseline)
   return { build, other }
 }
 
@@ -57,8 +55,6 @@ export function variantsOf(modes: readonly Mode[], build: Build, other?: Build):
   })
 }
 
-/** Names the Node that runs Unleash, which may be newer than this one. */
-export async function machineOf({ cluster }: Servers, build: Build): Promise<{ readonly cores: number; readonly node: string }> {
-  const node = execFileSync(build.node, ['--version'], { encoding: 'utf8' }).trim()
-  return { ...machine(await postgresOf(cluster)), node }
+export async function machineOf({ cluster }: Servers): Promise<{ readonly cores: number; readonly node: string }> {
+  return machine(await postgresOf(cluster))
 }

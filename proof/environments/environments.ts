@@ -7,8 +7,6 @@ export const DIMENSIONS = {
   tracer: ['none', 'opentelemetry', 'dd-trace'],
   replicas: ['on', 'dry run', 'unusable'],
   poolSize: [10, 1],
-  /** 20 stands for the Node that runs the tests, which is 20 in CI. */
-  node: [20, 24],
   /** 18 stands for the PostgreSQL of all other tests, which is 18 in CI. */
   postgres: [18, 19],
 } as const
@@ -16,20 +14,20 @@ export const DIMENSIONS = {
 export type Environment = { readonly [Name in keyof typeof DIMENSIONS]: (typeof DIMENSIONS)[Name][number] }
 
 /** Needs nothing but npm. */
-export const BARE: Environment = { pooler: 'none', tracer: 'none', replicas: 'on', poolSize: 10, node: 20, postgres: 18 }
+export const BARE: Environment = { pooler: 'none', tracer: 'none', replicas: 'on', poolSize: 10, postgres: 18 }
 
 /** Any two values of different dimensions meet in at least one of these. */
 export const ENVIRONMENTS: readonly Environment[] = [
   BARE,
-  { pooler: 'none', tracer: 'opentelemetry', replicas: 'dry run', poolSize: 1, node: 24, postgres: 19 },
-  { pooler: 'none', tracer: 'dd-trace', replicas: 'unusable', poolSize: 10, node: 24, postgres: 19 },
-  { pooler: 'transaction', tracer: 'none', replicas: 'unusable', poolSize: 1, node: 20, postgres: 19 },
-  { pooler: 'transaction', tracer: 'opentelemetry', replicas: 'on', poolSize: 10, node: 24, postgres: 18 },
-  { pooler: 'transaction', tracer: 'dd-trace', replicas: 'dry run', poolSize: 10, node: 20, postgres: 18 },
-  { pooler: 'transaction', tracer: 'dd-trace', replicas: 'on', poolSize: 10, node: 20, postgres: 19 },
-  { pooler: 'session', tracer: 'none', replicas: 'dry run', poolSize: 10, node: 24, postgres: 19 },
-  { pooler: 'session', tracer: 'opentelemetry', replicas: 'unusable', poolSize: 10, node: 20, postgres: 18 },
-  { pooler: 'session', tracer: 'dd-trace', replicas: 'on', poolSize: 1, node: 24, postgres: 18 },
+  { pooler: 'none', tracer: 'opentelemetry', replicas: 'dry run', poolSize: 1, postgres: 19 },
+  { pooler: 'none', tracer: 'dd-trace', replicas: 'unusable', poolSize: 10, postgres: 19 },
+  { pooler: 'transaction', tracer: 'none', replicas: 'unusable', poolSize: 1, postgres: 19 },
+  { pooler: 'transaction', tracer: 'opentelemetry', replicas: 'on', poolSize: 10, postgres: 18 },
+  { pooler: 'transaction', tracer: 'dd-trace', replicas: 'dry run', poolSize: 10, postgres: 18 },
+  { pooler: 'transaction', tracer: 'dd-trace', replicas: 'on', poolSize: 10, postgres: 19 },
+  { pooler: 'session', tracer: 'none', replicas: 'dry run', poolSize: 10, postgres: 19 },
+  { pooler: 'session', tracer: 'opentelemetry', replicas: 'unusable', poolSize: 10, postgres: 18 },
+  { pooler: 'session', tracer: 'dd-trace', replicas: 'on', poolSize: 1, postgres: 18 },
 ]
 
 /** OpenTelemetry adds its comment to a copy, which turns a `pg.Query` or a cursor into an ordinary query with any pool. */
@@ -38,12 +36,11 @@ export function breaksCursors({ tracer }: Environment): boolean {
 }
 
 /** Names everything but the database server. */
-export function nameOf({ pooler, tracer, replicas, poolSize, node }: Environment): string {
+export function nameOf({ pooler, tracer, replicas, poolSize }: Environment): string {
   return [
     pooler === 'none' ? 'direct' : `${pooler} pooler`,
     tracer === 'none' ? 'no tracer' : tracer,
     replicas === 'dry run' ? replicas : `replicas ${replicas}`,
     `pool of ${poolSize}`,
-    `Node ${node}`,
   ].join(' / ')
 }

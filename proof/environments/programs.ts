@@ -1,5 +1,5 @@
 /** Finds the programs and packages that environments need. */
-import { existsSync, readFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { programsOf } from '../../src/testing/postgres/packaged-programs.js'
 import { createWorkspace } from '../../src/testing/workspace.js'
@@ -7,21 +7,15 @@ import { installDependencies, PROJECT } from '../../test/examples/install-exampl
 import { pgBouncerMissing } from '../../test/support/pgbouncer.js'
 import type { Environment } from './environments.js'
 
-const NODE_24 = join(PROJECT, '.tmp', 'node-24', 'bin', 'node')
 /** Root's test servers run as this user. */
 const NOBODY = { uid: 65_534, gid: 65_534 }
 
 let installation: Promise<string> | undefined
 
 /** Why the environment cannot run on this machine, or `undefined` if it can. */
-export function whyMissing({ pooler, node, postgres }: Environment): string | undefined {
+export function whyMissing({ pooler, postgres }: Environment): string | undefined {
   if (postgres === 19 && process.platform !== 'linux') return 'SKIPPED: the tests have PostgreSQL 19 only on Linux'
-  if (node === 24 && !existsSync(NODE_24)) return 'SKIPPED: missing: Node 24; run: npm run setup:servers (with micromamba)'
   return pooler === 'none' ? undefined : pgBouncerMissing
-}
-
-export function nodeProgram({ node }: Environment): string {
-  return node === 24 ? NODE_24 : process.execPath
 }
 
 /** Installs the stack tests' package, which has the tracers and PostgreSQL 19. Resolves to the path of its `package.json`. */

@@ -3,7 +3,7 @@ import { fork } from 'node:child_process'
 import { once } from 'node:events'
 import { join } from 'node:path'
 import type { Environment } from './environments.js'
-import { nodeProgram, stackManifest } from './programs.js'
+import { stackManifest } from './programs.js'
 
 export interface Call {
   readonly id: number
@@ -39,7 +39,6 @@ export async function startApplication<T extends object>(
   const { tracer } = environment
   const manifest = tracer === 'none' ? '' : await stackManifest()
   const child = fork(join(tree, 'proof/environments/application-main.js'), [join(tree, module), className, tracer, manifest], {
-    execPath: nodeProgram(environment),
     execArgv: [],
     stdio: ['ignore', 'inherit', 'pipe', 'ipc'],
   })

@@ -1,5 +1,5 @@
 import { constants } from 'node:os'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { EXIT } from '../../src/cli/command.js'
 import { COMMANDS, runCommandLine } from '../../src/cli/command-line.js'
 import { Terminal } from '../../src/cli/terminal.js'

@@ -1,5 +1,5 @@
 import { type IncomingMessage, ServerResponse } from 'node:http'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { memoryCacheStore } from '../../src/core/cache/cache-store.js'
 import { fencedCache } from '../../src/core/cache/fenced-cache.js'
 import { notReady, stale } from '../../src/core/routing/degrade.js'

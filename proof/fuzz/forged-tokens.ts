@@ -1,5 +1,5 @@
 import { createHmac } from 'node:crypto'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { Position } from '../../src/core/position/position.js'
 import { VirtualClock } from '../../src/core/support/virtual-clock.js'
 import { TokenCodec } from '../../src/core/token/codec.js'

@@ -1,5 +1,5 @@
 import { Readable } from 'node:stream'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { checkHistory } from '../../src/testing/history/check-history.js'
 import { describeViolation } from '../../src/testing/history/describe-violation.js'
 import { HistoryError } from '../../src/testing/history/history-error.js'

@@ -1,5 +1,5 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { Session, type SessionContext, type SessionOptions, type Tokens } from '../../src/core/session/session.js'
 import { VirtualClock } from '../../src/core/support/virtual-clock.js'
 import { TokenCodec } from '../../src/core/token/codec.js'

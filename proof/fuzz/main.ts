@@ -17,7 +17,7 @@
  * `differential-commit-wait` plays the same sessions with commit wait and two replicas.
  * `differential-library` compares checked-out clients of the library, with `deferBegin` and carried settings, under lag.
  * Some clients queue their statements, also while the pool is full, and some cancel a statement that waits or runs.
- * `differential-environments` does that with PgBouncer, tracers, Node 24 and PostgreSQL 19 (`proof/environments`).
+ * `differential-environments` does that with PgBouncer, tracers and PostgreSQL 19 (`proof/environments`).
  * `differential` also makes the statements fail that the proxy adds. It counts the reads that the
  * replica has served, and each use of a stated limit. `proof/fuzz/differential/limits.ts` names those
  * limits.

@@ -1,6 +1,6 @@
 import { createServer } from 'node:http'
 import { type AddressInfo, connect } from 'node:net'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { readYourWrites } from '../../src/http/node.js'
 import { checkSessionHistory, FuzzDatabase, type HttpCase, type HttpTargetOptions, httpCases } from './http-target.js'
 import { Tally, type Target } from './target.js'

@@ -1,5 +1,5 @@
 import { connect, type Socket } from 'node:net'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { MissingPeerError } from '../../src/core/support/errors.js'
 import { openServer } from '../../src/proxy/login/open-server.js'
 import { keysOf } from '../../src/proxy/login/scram.js'
@@ -89,7 +89,7 @@ async function logIn(url: string): Promise<Socket> {
 /** All that arrives until the connection ends. */
 function answerOf(socket: Socket): Promise<Buffer> {
   const chunks: Buffer[] = []
-  socket.on('error', () => {}).on('data', chunk => chunks.push(chunk))
+  socket.on('error', () => {}).on('data', (chunk: Buffer) => chunks.push(chunk))
   return new Promise(resolve => socket.on('close', () => resolve(Buffer.concat(chunks))).resume())
 }
 

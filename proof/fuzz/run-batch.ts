@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { runCase } from './run-case.js'
 import type { Finding, Target } from './target.js'
 
@@ -26,6 +26,8 @@ export interface Batch {
   readonly failure?: Failure
 }
 
+type Details = fc.RunDetails<[unknown]>
+
 /** The most cases of one seed. */
 const MAX_CASES = 1_000
 /** The time limit for shrinking a failing case. */
@@ -45,7 +47,7 @@ export async function runBatch<Case>(target: Target<Case>, options: BatchOptions
   const { seed, path, timeLimitMs, reaches = [] } = options
   let cases = 0
   let endsAt = performance.now() + timeLimitMs
-  const property = fc.asyncProperty(target.cases as fc.Arbitrary<unknown>, async input => {
+  const property = fc.property(target.cases as fc.Arbitrary<unknown>, async input => {
     // Do not use fast-check's time limits: they abandon the running case, and it would disturb the next one.
     if (performance.now() >= endsAt && reaches.every(name => name in target.seen.counts)) return
     cases++
@@ -53,7 +55,7 @@ export async function runBatch<Case>(target: Target<Case>, options: BatchOptions
     if (finding !== undefined) throw new FoundError(finding)
   })
   const once = path === undefined ? { numRuns: MAX_CASES } : { numRuns: 1, path }
-  const first = await fc.check(property, { seed, endOnFailure: true, ...once })
+  const first = await detailsOf(property, { seed, endOnFailure: true, ...once })
   if (!first.failed) return { cases }
   if (target.reduce !== undefined) {
     const reduced = await target.reduce(first.counterexample![0] as Case)
@@ -61,11 +63,18 @@ export async function runBatch<Case>(target: Target<Case>, options: BatchOptions
   }
   const counted = cases
   endsAt = performance.now() + SHRINKING_MS
-  const shrunk = path === undefined ? await fc.check(property, { seed, path: first.counterexamplePath ?? '0' }) : first
+  const shrunk = path === undefined ? await detailsOf(property, { seed, path: first.counterexamplePath ?? '0' }) : first
   return { cases: counted, failure: failureOf(target.name, seed, shrunk.failed ? shrunk : first, shrunk.failed) }
 }
 
-function failureOf(target: string, seed: number, details: fc.RunDetails<[unknown]>, repeatable: boolean): Failure {
+/** Runs the property, and resolves even if a case fails. */
+async function detailsOf(property: fc.Property<[unknown]>, parameters: fc.Parameters<[unknown]>): Promise<Details> {
+  const { promise, resolve } = Promise.withResolvers<Details>()
+  await fc.assert(property, { ...parameters, noDefaultPlugins: true, plugins: [() => ({ onAllRunsComplete: resolve })] })
+  return promise
+}
+
+function failureOf(target: string, seed: number, details: Details, repeatable: boolean): Failure {
   const { errorInstance, counterexample, counterexamplePath } = details
   const finding: Finding =
     errorInstance instanceof FoundError ? errorInstance.finding : { kind: 'crash', message: String(errorInstance) }

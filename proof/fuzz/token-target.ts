@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { Cluster } from '../../src/core/cluster/cluster.js'
 import { WaitingRoom } from '../../src/core/cluster/waiting-room.js'
 import type { Outcome } from '../../src/core/events/outcome.js'

@@ -1,5 +1,5 @@
 /** Streams of PostgreSQL's protocol: well-formed messages, and the ways to damage them. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import * as wire from '../../src/proxy/wire/index.js'
 
 const STATEMENTS = [

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import * as wire from '../../src/proxy/wire/index.js'
 import { Tally, type Target } from './target.js'
 import { damaged, openings, wellFormed } from './wire-messages.js'

@@ -42,9 +42,9 @@ export class Shop {
   }
 
   /** What the plain pool finds around it. */
-  async surroundings(): Promise<{ node: string; version: string; text: string }> {
+  async surroundings(): Promise<{ version: string; text: string }> {
     const [row] = (await this.#plain.pool.query(this.#engine.echo)) as [{ version: string; text: string }]
-    return { node: process.version, ...row }
+    return row
   }
 
   /** Reads once on each way, and resolves to whether a replica has served any of its reads so far. */

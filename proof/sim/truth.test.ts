@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import type { VersionRecord } from '../../src/testing/history/record.js'
 import { Truth } from './truth.js'
@@ -11,8 +11,8 @@ const trees = fc.array(fc.nat(), { minLength: 1, maxLength: 20 }).map(choices =>
   }),
 )
 
-it('says by ancestors what a version includes, whether it is kept in the end or of a branch that was left', () => {
-  fc.assert(
+it('says by ancestors what a version includes, whether it is kept in the end or of a branch that was left', async () => {
+  await fc.assert(
     fc.property(trees, fc.nat(), (versions, last) => {
       const values = versions.map(({ value }) => value)
       const final = [null, ...values][last % (values.length + 1)]!

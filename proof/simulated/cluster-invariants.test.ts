@@ -1,5 +1,5 @@
 /** Checks after each of many random faults that the servers' logs still fit together. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { SimulatedCluster } from './cluster.js'
 import { Simulation } from './simulation.js'
@@ -131,7 +131,7 @@ async function world(seed: number): Promise<string> {
 
 test('logs stay logs, positions of an incarnation only grow, and the same seed gives the same world', async () => {
   await fc.assert(
-    fc.asyncProperty(fc.integer({ min: 0, max: 2 ** 40 }), async seed => {
+    fc.property(fc.integer({ min: 0, max: 2 ** 40 }), async seed => {
       const first = await world(seed)
       expect(await world(seed)).toBe(first)
       expect(await world(seed + 1)).not.toBe(first)

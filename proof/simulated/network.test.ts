@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { Network } from './network.js'
 import { Simulation } from './simulation.js'
@@ -11,7 +11,7 @@ function between(seed: number) {
 
 test('a channel delivers every message in order, through delays, cuts and bursts', async () => {
   await fc.assert(
-    fc.asyncProperty(fc.integer(), async seed => {
+    fc.property(fc.integer(), async seed => {
       const { simulation, network } = between(seed)
       const random = simulation.random('test')
       const arrived: number[] = []

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { endOfLastRecord } from './position-answers.js'
 import type { Geometry } from './protocol.js'
@@ -21,9 +21,9 @@ function filled(seed: number, count: number): Wal {
 }
 
 describe('Wal', () => {
-  test('records have no gaps; the insert position is the end of the last one, or behind the next page header', () => {
+  test('records have no gaps; the insert position is the end of the last one, or behind the next page header', async () => {
     let boundaries = 0
-    fc.assert(
+    await fc.assert(
       fc.property(fc.integer(), seed => {
         const random = new Random(seed)
         const wal = new Wal(GEOMETRY)
@@ -52,8 +52,8 @@ describe('Wal', () => {
     expect(wal.lsn(wal.end) - (1n << 62n)).toBe(BigInt(wal.end))
   })
 
-  test('a copy has the timeline of its last record, and the history before it', () => {
-    fc.assert(
+  test('a copy has the timeline of its last record, and the history before it', async () => {
+    await fc.assert(
       fc.property(fc.integer(), fc.integer({ min: 1, max: 20 }), fc.integer({ min: 0, max: 60 }), (seed, step, count) => {
         const random = new Random(seed)
         const wal = new Wal(GEOMETRY)

@@ -32,7 +32,6 @@ export function readYourWrites<S extends HttpSession>(
   options: NodeOptions<IncomingMessage> = {},
 ): (handler: (req: IncomingMessage, res: ServerResponse) => unknown) => RequestListener {
   const open = nodeExchange(db, options)
-  // Not `async`: before Node 24, each promise within a session costs several microseconds.
   function serve(req: IncomingMessage, res: ServerResponse, handler: RequestListener): Promise<unknown> {
     const handle = (session: S) => session.run(() => handler(req, res))
     try {

@@ -1,10 +1,10 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { SlidingCounts } from './sliding-counts.js'
 
-test('a window counts what happened in it, to the width of a bucket', () => {
+test('a window counts what happened in it, to the width of a bucket', async () => {
   const events = fc.array(fc.record({ afterMs: fc.nat(5_000), bad: fc.boolean() }), { maxLength: 60 })
-  fc.assert(
+  await fc.assert(
     fc.property(events, fc.integer({ min: 100, max: 10_000 }), (steps, windowMs) => {
       const counts = new SlidingCounts(100, 10_000)
       const seen: { at: number; bad: boolean }[] = []

@@ -37,7 +37,7 @@ beforeAll(async () => {
   const require = createRequire(import.meta.url)
   const source = dirname(dirname(fileURLToPath(import.meta.url)))
   const compiler = join(dirname(require.resolve('typescript/package.json')), 'bin', 'tsc')
-  const options = '--ignoreConfig --target es2023 --lib es2023,esnext.disposable --module nodenext --types node --skipLibCheck'
+  const options = '--ignoreConfig --target es2026 --lib es2026,esnext.disposable --module nodenext --types node --skipLibCheck'
   const paths = ['--rootDir', source, '--outDir', join(project, 'dist'), join(source, 'testing', 'postgres', 'start-cluster.ts')]
   await promisify(execFile)(process.execPath, [compiler, ...options.split(' '), ...paths])
 

@@ -90,10 +90,9 @@ function testParity({ engine, environments, start }: Subject): void {
 
   test('each environment has its tracer and its versions', async () => {
     await inEach(async (shop, environment) => {
-      const { node, version, text } = await shop.surroundings()
+      const { version, text } = await shop.surroundings()
 
       expect(text.includes('traceparent='), `${nameOf(environment)}: ${text}`).toBe(environment.tracer !== 'none')
-      expect(node).toMatch(environment.node === 24 ? /^v24\./ : process.version)
       if (engine === 'postgres' && environment.postgres === 19) expect(version).toMatch(/^19/)
     })
   })
@@ -162,7 +161,7 @@ function testParity({ engine, environments, start }: Subject): void {
 }
 
 /** A common production setup. Only the nightly build runs more than this one and the bare one. */
-const POOLED_AND_TRACED: Environment = { ...BARE, pooler: 'transaction', tracer: 'opentelemetry', node: 24 }
+const POOLED_AND_TRACED: Environment = { ...BARE, pooler: 'transaction', tracer: 'opentelemetry' }
 
 for (const version of IS_NIGHTLY ? DIMENSIONS.postgres : [BARE.postgres]) {
   // The reports stay open on the replica during the stall. It would cancel them if autovacuum happened to run just before.

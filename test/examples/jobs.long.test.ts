@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import type { AddressInfo } from 'node:net'
 import express from 'express'
 import pg from 'pg'
-import PgBoss from 'pg-boss'
+import { PgBoss, type Job as QueuedJob } from 'pg-boss'
 import { startProxy } from 'tidemark/proxy'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { tidemark } from '../../src/engines/postgres/index.js'
@@ -56,7 +56,7 @@ async function order(pool: pg.Pool, token?: () => string): Promise<void> {
 }
 
 async function nextJob(): Promise<Job> {
-  const jobs: PgBoss.Job<Job>[] = []
+  const jobs: QueuedJob<Job>[] = []
   await expect.poll(async () => jobs.push(...(await queue.fetch<Job>(QUEUE))), PATIENCE).toBe(1)
   return jobs[0]!.data
 }
@@ -66,7 +66,7 @@ async function nextJob(): Promise<Job> {
  * a new process reads from the primary.
  */
 async function expectOnlyControlMisses(request: () => Promise<void>, recipe: Handler, control: Handler): Promise<void> {
-  for (let missed = 0; missed < 3; ) {
+  for (let missed = 0; missed < 3;) {
     await cluster.caughtUp()
     await Promise.all([control({ id: 0 }), recipe({ id: 0 })])
     await cluster.pause('replica-1')

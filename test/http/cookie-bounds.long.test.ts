@@ -1,5 +1,5 @@
 /** The arguments of `expired-cookies.ts` and `bursts.ts`, with a fleet of processes and a browser whose cookies expire. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { Position } from '../../src/core/position/position.js'
 import { systemClock } from '../../src/core/support/clock.js'
@@ -515,7 +515,7 @@ describe('old cookies', () => {
   })
 })
 
-test('no order of requests, responses and expiry loses a write', { timeout: 120_000 }, () => {
+test('no order of requests, responses and expiry loses a write', { timeout: 120_000 }, async () => {
   const work = fc.constantFrom<Work>('read', 'cacheable-read', 'write', 'write', 'write-in-scope', 'write-in-doubt', 'nothing')
   const step = fc.oneof(
     { weight: 3, arbitrary: fc.record({ work }) },
@@ -534,5 +534,5 @@ test('no order of requests, responses and expiry loses a write', { timeout: 120_
       expect(site.missesWrite).toBe(false)
     }
   })
-  fc.assert(losesNothing, { numRuns: 200, seed: 1 })
+  await fc.assert(losesNothing, { numRuns: 200, seed: 1 })
 })

@@ -1,5 +1,5 @@
 /** The exchange by itself, on the Fetch API's `Headers`; frameworks.test.ts has it on the wire. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { Position } from '../../src/core/position/position.js'
 import { systemClock } from '../../src/core/support/clock.js'
@@ -393,9 +393,9 @@ describe('any interleaving of requests and answers', () => {
   test.each([
     ['cookies', cookieHolder],
     ['the header', headerHolder],
-  ])('loses nothing with %s', { timeout: 120_000 }, (_, holder) => {
+  ])('loses nothing with %s', { timeout: 120_000 }, async (_, holder) => {
     for (const steps of [stepsOf(undefined), stepsOf('ann', 'bob', undefined)]) {
-      fc.assert(
+      await fc.assert(
         fc.property(steps, plan => {
           expect(play(holder(), plan)).toBeUndefined()
         }),
@@ -421,12 +421,12 @@ describe('any interleaving of requests and answers', () => {
     for (const holder of [cookieHolder, headerHolder]) expect(play(holder(), plan)).toBeUndefined()
   })
 
-  test('and one slot does lose: the plans are able to show it', () => {
-    const result = fc.check(
+  test('and one slot does lose: the plans are able to show it', async () => {
+    const checking = fc.assert(
       fc.property(stepsOf(undefined), plan => play(slotHolder(), plan) === undefined),
       { numRuns: 2_000 },
     )
-    expect(result.failed).toBe(true)
+    await expect(checking).rejects.toThrow('Property failed after')
   })
 })
 

@@ -260,8 +260,8 @@ async function tracing(attributes: Record<string, unknown>) {
       return this
     },
   }
-  const { BasicTracerProvider } = await import('@opentelemetry/sdk-trace-base')
-  const span = new BasicTracerProvider().getTracer('test').startSpan('request')
+  const { TracerProvider } = await import('@opentelemetry/sdk-trace')
+  const span = new TracerProvider().getTracer('test').startSpan('request')
   const setAttributes = span.setAttributes.bind(span)
   span.setAttributes = more => {
     Object.assign(attributes, more)

@@ -70,10 +70,7 @@ try {
   await checkMainJob({ 'the tarball': postgres, ...fromGit })
   await checkAdapters(postgres)
 
-  const newest = await createProject('all peers, newest', [
-    ...installed(...peers.filter(name => !name.endsWith('redis')), ...TOOLS),
-    ...installed('redis6', 'ioredis6'),
-  ])
+  const newest = await createProject('all peers, newest', installed(...peers, ...TOOLS))
   await checkTypes(newest, 'everything.ts')
   await checkTypes(newest, 'environment-variables.ts', { nodenext: 'nodenext' }, ['--exactOptionalPropertyTypes'])
   await check('every framework serves the author’s own write', () => node(newest, 'smoke.mjs'))

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { openCommandLineTarget } from '../../proof/fuzz/command-line-target.js'
 import { type EntryPoint, openConfigurationTarget } from '../../proof/fuzz/configuration-target.js'
@@ -187,7 +187,7 @@ describe('what is broken is found:', () => {
     const hangs = { ...base, deadlineMs: 20, check: () => new Promise<undefined>(() => {}) }
     expect(await failureOf(hangs)).toMatchObject({ kind: 'wait', message: expect.stringContaining('is still running') })
     const burns = () => {
-      for (const until = process.cpuUsage().user + 5_000; process.cpuUsage().user < until; );
+      for (const until = process.cpuUsage().user + 5_000; process.cpuUsage().user < until;);
       return undefined
     }
     expect(await failureOf({ ...base, deadlineMs: 5_000, cpuBoundMs: 2, check: burns })).toMatchObject({

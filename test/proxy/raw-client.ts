@@ -40,7 +40,7 @@ export class RawClient {
   /** The lines up to the `count`th one that begins with one of the `types`, or up to `closed`. Reads nothing beyond. */
   async until(types = 'Z', count = 1): Promise<string[]> {
     const lines: string[] = []
-    for (let seen = 0; seen < count; ) {
+    for (let seen = 0; seen < count;) {
       const message = await this.#next()
       if (message === undefined) return [...lines, 'closed']
       lines.push(lineOf(message))

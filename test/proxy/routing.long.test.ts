@@ -319,7 +319,7 @@ test.each(Object.entries(CONVERSATIONS))('the answers are those of the primary: 
   }
   const expected = await answersOf(await RawClient.open(cluster.url('primary')))
   // The primary also serves while the catalog is uncertain. The answers must be right each time.
-  for (let last = ''; last !== server; ) {
+  for (let last = ''; last !== server;) {
     const client = await connect()
     expect(await answersOf(client)).toEqual(expected)
     last = await client.last()

@@ -244,7 +244,7 @@ function describeOutages(engine: 'postgres' | 'mysql', start: () => Promise<Clus
     await expect.poll(() => late.read('ann', id), PATIENCE).toMatchObject({ isFound: true, node: REPLICA })
 
     await cluster.kill('primary')
-    for (let isDowngraded = false; !isDowngraded; ) {
+    for (let isDowngraded = false; !isDowngraded;) {
       const { guarantee, ...served } = await reader.read('ann', storedId)
       expect(served).toEqual({ isFound: true, node: REPLICA })
       isDowngraded = guarantee === 'eventual'

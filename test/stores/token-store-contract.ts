@@ -1,5 +1,5 @@
 /** What every token store promises (`TokenStore`), as tests. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { Position } from '../../src/core/position/position.js'
 import type { TokenStore } from '../../src/core/store/token-store.js'
@@ -78,7 +78,7 @@ export function describeTokenStore(name: string, kind: TokenStoreKind): void {
 
       test('is the join: in any order, with repetitions, from two processes at once', async () => {
         await fc.assert(
-          fc.asyncProperty(fc.array(position, { minLength: 1, maxLength: 6 }), async raised => {
+          fc.property(fc.array(position, { minLength: 1, maxLength: 6 }), async raised => {
             const user = newUser()
             await Promise.all([...raised, ...raised].map((each, i) => stores[i % 2 === 0 ? 0 : 1].raise(user, each)))
             expect(await stores[1].get(user)).toEqual(joinAll(raised))
@@ -89,14 +89,14 @@ export function describeTokenStore(name: string, kind: TokenStoreKind): void {
 
       test('is the maximum of 50 concurrent raises with two timelines', async () => {
         const user = newUser()
-        const raised = fc.sample(position, 50)
+        const raised = await fc.sample(position, 50)
         await Promise.all(raised.map((each, i) => stores[i % 2 === 0 ? 0 : 1].raise(user, each)))
         expect(await stores[0].get(user)).toEqual(joinAll(raised))
       })
 
       test('never goes back, whatever is raised later', async () => {
         const user = newUser()
-        const raised = fc.sample(position, 20)
+        const raised = await fc.sample(position, 20)
         for (const [i, each] of raised.entries()) {
           await stores[0].raise(user, each)
           expect(await stores[1].get(user)).toEqual(joinAll(raised.slice(0, i + 1)))
@@ -134,7 +134,7 @@ export function describeTokenStore(name: string, kind: TokenStoreKind): void {
 
       test('is (kept without settled) joined with raised, also where they overlap', async () => {
         await fc.assert(
-          fc.asyncProperty(position, position, position, async (kept, raised, settled) => {
+          fc.property(position, position, position, async (kept, raised, settled) => {
             const user = newUser()
             await stores[0].raise(user, kept)
             await stores[0].raise(user, raised, settled)

@@ -1,5 +1,5 @@
 /** Property tests get the same inputs in every run, except at night. `TIDEMARK_TEST_SEED` replays the seed of a failure. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { IS_NIGHTLY } from './nightly.js'
 
 const chosen = process.env.TIDEMARK_TEST_SEED

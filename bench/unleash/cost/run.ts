@@ -58,7 +58,7 @@ export async function run(options: Options): Promise<Report> {
       series.push({ ...shared[index]!, alone: await measureAlone(stage, entrant) })
     }
 
-    const machine = await machineOf(servers, build)
+    const machine = await machineOf(servers)
     const result: Result = { machine, unleash: UNLEASH_VERSION, rate, isQuick: quick, sizes, series }
     return { result, table: tables(result) }
   })

@@ -25,7 +25,7 @@ export class Connection {
     this.server = server
     const reader = new wire.MessageReader(2 ** 30)
     server.socket.on('error', () => {}).on('close', () => this.#wake())
-    server.socket.on('data', chunk => {
+    server.socket.on('data', (chunk: Buffer) => {
       reader.push(chunk)
       for (let message = reader.next(); message !== undefined; message = reader.next()) this.#take(message)
       this.#wake()

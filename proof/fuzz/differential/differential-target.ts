@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { MissingPeerError } from '../../../src/core/support/errors.js'
 import { shrink } from '../../sim/shrink.js'
 import { type Finding, Tally, type Target } from '../target.js'

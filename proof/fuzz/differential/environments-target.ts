@@ -1,6 +1,6 @@
 /** The library beside a plain pool, with poolers, tracers and other versions: see `play-clients.ts`. */
 import { join } from 'node:path'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { ENVIRONMENTS, type Environment, nameOf } from '../../environments/environments.js'
 import { whyMissing, withPostgres } from '../../environments/programs.js'
 import type { Application } from '../../environments/start-application.js'

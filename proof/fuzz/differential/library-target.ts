@@ -1,5 +1,5 @@
 /** The library beside a plain pool, in this process and with direct connections: see `play-clients.ts`. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { MissingPeerError } from '../../../src/core/support/errors.js'
 import { Tally, type Target } from '../target.js'
 import { drawClients } from './draw-clients.js'

@@ -89,7 +89,7 @@ export class Tap {
 function forward(from: Socket, to: Socket, change: (message: Buffer) => Buffer, onOpening?: (message: Buffer) => void): void {
   const reader = new wire.MessageReader(2 ** 30)
   let isOpen = onOpening === undefined
-  from.on('data', chunk => {
+  from.on('data', (chunk: Buffer) => {
     reader.push(chunk)
     const messages: Buffer[] = []
     for (let message = isOpen ? reader.next() : reader.nextUntyped(); message !== undefined; message = reader.next()) {

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 
 /**
  * A grammar of statements on `SCHEMA`. It does not cover all of SQL. It generates statements that look like reads but may not be:

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { loadParser, StatementCache } from '../../../src/engines/postgres/statement/index.js'
 import { Tally } from '../target.js'
@@ -11,7 +11,7 @@ test('a text is classified by its shape as it is by itself', async () => {
   const seen = new Tally()
   const shapes = new ShapeCheck(new StatementCache(), seen)
   const corpus = [...ALLOWED, ...REFUSED.map(([text]) => text)]
-  const texts = fc.sample(written(fc.oneof(withDecidingValues(corpus), mutated(corpus))), { seed: 1, numRuns: 10_000 })
+  const texts = await fc.sample(written(fc.oneof(withDecidingValues(corpus), mutated(corpus))), { seed: 1, numRuns: 10_000 })
 
   const differences = texts.flatMap(text => shapes.check(text)?.message ?? [])
 

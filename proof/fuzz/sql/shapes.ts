@@ -1,6 +1,6 @@
 /** Checks that caching by shape changes no fact about a statement, on both engines. It needs no server. */
 import { isDeepStrictEqual } from 'node:util'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { analyse as analyseMysql } from '../../../src/engines/mysql/statement/analyse.js'
 import { shapeOf as mysqlShapeOf } from '../../../src/engines/mysql/statement/shape.js'
 import type { StatementCache } from '../../../src/engines/postgres/statement/index.js'

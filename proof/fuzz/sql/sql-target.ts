@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import pg from 'pg'
 import { MissingPeerError } from '../../../src/core/support/errors.js'
 import { buildCatalog, loadParser, StatementCache } from '../../../src/engines/postgres/statement/index.js'

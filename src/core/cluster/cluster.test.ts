@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { answer, clusterAt, fallSilent, listen, newCluster, promote, SYSTEM, T1, T2 } from '../../../test/core/fixtures.js'
 import { StatsCollector } from '../events/stats.js'
@@ -21,14 +21,14 @@ describe('rule 1: positions within one incarnation of a node', () => {
     expect(node.position.hasApplied(`8/1`, 1n)).toBe(false)
   })
 
-  test('within one incarnation a position never goes back, whatever the order of the answers', () => {
+  test('within one incarnation a position never goes back, whatever the order of the answers', async () => {
     const event = fc.record({
       sentAt: fc.integer({ min: 1, max: 100 }),
       applied: fc.option(fc.bigInt(0n, 100n), { nil: undefined }),
       epoch: fc.option(fc.constant(1), { nil: undefined }),
       lost: fc.boolean(),
     })
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(event), events => {
         const cluster = clusterAt(100, 0)
         const node = cluster.node('r1')
@@ -809,7 +809,7 @@ describe('staleness', () => {
     expect(cluster.stalenessMs(cluster.node('r2'), 20)).toBe(10)
   })
 
-  test('is never too small, whatever the schedule', () => {
+  test('is never too small, whatever the schedule', async () => {
     const event = fc.record({
       // Two things at one instant have no order, and the primary is then at two positions.
       afterMs: fc.integer({ min: 1, max: 20 }),
@@ -819,7 +819,7 @@ describe('staleness', () => {
       lagMs: fc.integer({ min: 0, max: 60 }),
     })
     let checked = 0
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(event, { minLength: 5, maxLength: 100 }), events => {
         const cluster = newCluster(1)
         const [primary, replica] = [cluster.node('p'), cluster.node('r1')]

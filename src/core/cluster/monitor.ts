@@ -249,8 +249,7 @@ interface PollerContext extends Required<MonitorOptions> {
 
 /** A node's answer, or why there is none. */
 type PollResult =
-  | { readonly seen: Observation; readonly error?: undefined }
-  | { readonly seen?: undefined; readonly error: unknown }
+  { readonly seen: Observation; readonly error?: undefined } | { readonly seen?: undefined; readonly error: unknown }
 
 class Poller {
   readonly node: Node

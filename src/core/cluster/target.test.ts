@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { answer, clusterAt, newCluster, T1 } from '../../../test/core/fixtures.js'
 import { quorum } from '../routing/quorum.js'
@@ -116,7 +116,7 @@ describe('a wait ends when its own target has applied the offset', () => {
     const event = fc.record({ node: fc.constantFrom(...nodes), by: fc.nat({ max: 4 }), lost: fc.boolean() })
     const waiter = fc.record({ target: fc.constantFrom(...Object.keys(targets)), offset: fc.integer({ min: 1, max: 12 }) })
     await fc.assert(
-      fc.asyncProperty(fc.array(waiter, { maxLength: 12 }), fc.array(event, { maxLength: 20 }), async (waiters, events) => {
+      fc.property(fc.array(waiter, { maxLength: 12 }), fc.array(event, { maxLength: 20 }), async (waiters, events) => {
         const { enter, apply, lose, cluster, clock, log } = open(clusterAt(1_000, 0, 0, 0))
         for (const [index, { target, offset }] of waiters.entries()) enter(`${index}`, targets[target]!, offset)
         const where = new Map(nodes.map(node => [node, 0]))

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { answer, clusterAt, T1, T2 } from '../../../test/core/fixtures.js'
 import { VirtualClock } from '../support/virtual-clock.js'
@@ -195,7 +195,7 @@ test('behaves like a sorted list, whatever the order of the waits, and leaves no
     { weight: 1, arbitrary: fc.record({ kind: fc.constant('pass'), n: fc.nat(40) }) },
   )
   await fc.assert(
-    fc.asyncProperty(fc.array(action, { minLength: 1, maxLength: 120 }), async actions => {
+    fc.property(fc.array(action, { minLength: 1, maxLength: 120 }), async actions => {
       const { room, clock, cluster, expectEmpty } = open()
       const model = new Map<number, { offset: number; until: number; controller: AbortController }>()
       const [left, expected]: [string[], string[]] = [[], []]

@@ -24,7 +24,6 @@ import { Position } from '../position/position.js'
 import { entriesOf, type Fence, type FencePosition, splitPosition } from '../routing/fence.js'
 import { replicaTarget } from '../routing/single-replica.js'
 import { type Bookmark, type Ceiling, neededOn, type Seen, type Source } from '../session/bookmark.js'
-import { copyWith } from '../support/copy-with.js'
 import { untilAborted } from '../support/until-aborted.js'
 import type { CommitWaitContext, PrimaryPositions } from './context.js'
 import { ReadPoolBookmarks } from './read-pool-bookmarks.js'
@@ -72,7 +71,7 @@ export class Callers {
    */
   sawPrimary(bookmark: Bookmark, source: Source, commit?: Position, before?: Seen): void {
     if (commit === undefined || commit.isZero || bookmark.seen !== before) this.saw(bookmark, source)
-    else bookmark.saw(source, { position: copyWith(splitPosition(commit), { incarnation: source.incarnation }) })
+    else bookmark.saw(source, { position: { ...splitPosition(commit), incarnation: source.incarnation } })
 
     bookmark.lastRun = bookmark.run || bookmark.lastRun
     bookmark.run = 0

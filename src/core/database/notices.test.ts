@@ -31,7 +31,7 @@ function watch(cluster: Cluster, isRemoteRegion = false) {
   let second = 0
   /** Each node answers once a second. */
   const pass = async (seconds: number, r1: Behaviour = inTime, p: Behaviour = inTime) => {
-    for (const until = second + seconds; second < until; ) {
+    for (const until = second + seconds; second < until;) {
       second++
       await clock.advance(1_000)
       for (const [id, role, behaviour] of [['p', 'primary', p] as const, ['r1', 'replica', r1] as const]) {

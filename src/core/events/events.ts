@@ -122,13 +122,7 @@ export interface CanaryResult {
 
 /** Why a server could not serve a read. */
 export type RerouteReason =
-  | 'new-incarnation'
-  | 'not-caught-up'
-  | 'unreachable'
-  | 'busy'
-  | 'recovery-conflict'
-  | 'needs-primary'
-  | 'time-out'
+  'new-incarnation' | 'not-caught-up' | 'unreachable' | 'busy' | 'recovery-conflict' | 'needs-primary' | 'time-out'
 
 /** Holds each channel for good. Bun 1.3 collects a channel that has only subscribers, and they hear nothing more. */
 const channels = new Map<keyof Events, ReturnType<typeof channel>>()

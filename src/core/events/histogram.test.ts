@@ -1,9 +1,9 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { BUCKETS_MS, Histogram, quantile, recordedBetween } from './histogram.js'
 
-test('an estimated quantile lies in the same bucket as the exact one', () => {
-  fc.assert(
+test('an estimated quantile lies in the same bucket as the exact one', async () => {
+  await fc.assert(
     fc.property(
       fc.array(fc.double({ min: 0, max: 4_999, noNaN: true }), { minLength: 1 }),
       fc.constantFrom(0.5, 0.9, 0.99),

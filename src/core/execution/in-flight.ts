@@ -2,7 +2,6 @@
 
 import type { Cluster } from '../cluster/cluster.js'
 import type { Node } from '../node/node.js'
-import { returnController, takeController } from '../support/spare-controllers.js'
 import type { Lease } from './engine.js'
 import { OutcomeUnknownError } from './errors.js'
 
@@ -131,7 +130,7 @@ export class InFlight<L extends Lease> {
   ): Promise<L | undefined> {
     return new Promise((resolve, reject) => {
       signal?.throwIfAborted()
-      const wait = given ?? takeController()
+      const wait = given ?? new AbortController()
       const abort = () => wait.abort(signal?.reason)
       const giveUp = () => {
         resolve(undefined)
@@ -139,7 +138,6 @@ export class InFlight<L extends Lease> {
       }
       const end = () => {
         signal?.removeEventListener('abort', abort)
-        if (given === undefined) returnController(wait)
         return this.#arriving.delete(giveUp)
       }
       signal?.addEventListener('abort', abort)

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { answer, clusterAt, promote, SYSTEM, T1, T2 } from '../../../test/core/fixtures.js'
 import { type Ancestor, Ancestry } from './failover-verdict.js'
@@ -49,9 +49,9 @@ test('an exact branch point becomes a lower bound after the next promotion', () 
   expect(ancestry.complete).toBe(false)
 })
 
-test('learn keeps exact branch points and the greatest lower bound, in any order', () => {
+test('learn keeps exact branch points and the greatest lower bound, in any order', async () => {
   const bound = fc.record({ timeline: fc.constant(T1), includedUpTo: fc.bigInt(0n, 90n), exact: fc.constant(false) })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(bound), fc.array(bound), fc.boolean(), (before, after, exact) => {
       const ancestry = new Ancestry(T2)
       for (const each of before) ancestry.learn([each], false)

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import type { Clock } from '../support/clock.js'
 import { ConfigurationError } from '../support/errors.js'
@@ -47,10 +47,10 @@ class Host {
 const ms = (stamp: bigint) => unpackStamp(stamp).ms
 
 describe('a stamp', () => {
-  test('is packed without loss, and ordered as (l, c) is', () => {
+  test('is packed without loss, and ordered as (l, c) is', async () => {
     const part = fc.record({ ms: fc.integer({ min: 0, max: 2 ** 48 - 2 }), counter: fc.integer({ min: 0, max: 0xffff }) })
     const close = fc.record({ ms: fc.integer({ min: 0, max: 3 }), counter: fc.constantFrom(0, 1, 0xffff) })
-    fc.assert(
+    await fc.assert(
       fc.property(fc.oneof(fc.tuple(part, part), fc.tuple(close, close)), ([a, b]) => {
         expect(unpackStamp(packStamp(a.ms, a.counter))).toEqual(a)
         const lexical = Math.sign(a.ms - b.ms) || Math.sign(a.counter - b.counter)
@@ -157,10 +157,10 @@ function run(actions: readonly Action[], offsets: readonly number[] = [0, 0, 0])
 }
 
 describe('the theorems', () => {
-  test('1: what happened before has the smaller stamp, whatever clocks and processes do', () => {
+  test('1: what happened before has the smaller stamp, whatever clocks and processes do', async () => {
     let pairs = 0
     let refusals = 0
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(action(true), { minLength: 40, maxLength: 80 }), actions => {
         const { events, refused } = run(actions)
         refusals += refused
@@ -177,8 +177,8 @@ describe('the theorems', () => {
     expect(refusals).toBeGreaterThan(10)
   })
 
-  test('no host gives a stamp twice, or one that goes back', () => {
-    fc.assert(
+  test('no host gives a stamp twice, or one that goes back', async () => {
+    await fc.assert(
       fc.property(fc.array(action(true), { minLength: 40, maxLength: 80 }), actions => {
         for (const { given } of run(actions).hosts) {
           for (const [i, stamp] of given.entries()) if (i > 0) expect(stamp).toBeGreaterThan(given[i - 1]!)
@@ -188,10 +188,10 @@ describe('the theorems', () => {
     )
   })
 
-  test('2 and its corollary: l is at the wall clock at least, and ahead of it by no more than clocks differ', () => {
+  test('2 and its corollary: l is at the wall clock at least, and ahead of it by no more than clocks differ', async () => {
     let ahead = 0
     const offset = fc.integer({ min: 0, max: 100 })
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(action(false), { minLength: 40, maxLength: 80 }),
         fc.tuple(offset, offset, offset),
@@ -209,9 +209,9 @@ describe('the theorems', () => {
     expect(ahead).toBeGreaterThan(500)
   })
 
-  test('whoever sends what, l runs ahead of the wall clock by no more than the drift that is allowed', () => {
+  test('whoever sends what, l runs ahead of the wall clock by no more than the drift that is allowed', async () => {
     const stamps = fc.array(fc.tuple(fc.integer({ min: -1_000, max: 2_000 }), fc.nat(0xfff0)), { maxLength: 40 })
-    fc.assert(
+    await fc.assert(
       fc.property(stamps, received => {
         const host = new Host()
         for (const [aheadMs, counter] of received) {

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { type Ordering, Position } from './position.js'
 
@@ -17,16 +17,15 @@ const wide = fc
   )
   .map(entries => Position.of(entries))
 const position = fc.oneof(small, wide)
-const check = fc.assert
 
 const INVERSE: Record<Ordering, Ordering> = { before: 'after', after: 'before', equal: 'equal', incomparable: 'incomparable' }
 const same = (a: Position, b: Position) => a.compare(b) === 'equal'
 const contents = (p: Position) => new Map(p.entries.map(e => [e.lineage, e.offset]))
 
 describe('the order', () => {
-  test('is reflexive, antisymmetric and transitive', () => {
+  test('is reflexive, antisymmetric and transitive', async () => {
     const seen = new Set<Ordering>()
-    check(
+    await fc.assert(
       fc.property(small, small, small, (a, b, c) => {
         seen.add(a.compare(b))
         expect(a.compare(a)).toBe('equal')
@@ -38,8 +37,8 @@ describe('the order', () => {
     expect(seen).toEqual(new Set(['before', 'equal', 'after', 'incomparable']))
   })
 
-  test('agrees with comparing each timeline separately', () => {
-    check(
+  test('agrees with comparing each timeline separately', async () => {
+    await fc.assert(
       fc.property(position, position, (a, b) => {
         const mine = contents(a)
         expect(a.includes(b)).toBe([...contents(b)].every(([timeline, offset]) => (mine.get(timeline) ?? -1n) >= offset))
@@ -47,8 +46,8 @@ describe('the order', () => {
     )
   })
 
-  test('compare agrees with includes, and swapping the operands reverses it', () => {
-    check(
+  test('compare agrees with includes, and swapping the operands reverses it', async () => {
+    await fc.assert(
       fc.property(position, position, (a, b) => {
         const ordering = a.compare(b)
         expect(a.includes(b)).toBe(ordering === 'equal' || ordering === 'after')
@@ -58,8 +57,8 @@ describe('the order', () => {
     )
   })
 
-  test('zero is before or equal to every position', () => {
-    check(fc.property(position, a => a.includes(Position.zero) && same(a.join(Position.zero), a)))
+  test('zero is before or equal to every position', async () => {
+    await fc.assert(fc.property(position, a => a.includes(Position.zero) && same(a.join(Position.zero), a)))
     expect(Position.zero.isZero).toBe(true)
     expect(Position.zero.toString()).toBe('zero')
   })
@@ -75,8 +74,8 @@ describe('the order', () => {
 })
 
 describe('the join', () => {
-  test('is commutative, associative and idempotent', () => {
-    check(
+  test('is commutative, associative and idempotent', async () => {
+    await fc.assert(
       fc.property(position, position, position, (a, b, c) => {
         expect(same(a.join(b), b.join(a))).toBe(true)
         expect(same(a.join(b).join(c), a.join(b.join(c)))).toBe(true)
@@ -85,9 +84,9 @@ describe('the join', () => {
     )
   })
 
-  test('is the least upper bound', () => {
+  test('is the least upper bound', async () => {
     let upperBounds = 0
-    check(
+    await fc.assert(
       fc.property(small, small, small, (a, b, bound) => {
         const joined = a.join(b)
         expect(joined.includes(a) && joined.includes(b)).toBe(true)
@@ -100,16 +99,16 @@ describe('the join', () => {
     expect(upperBounds).toBeGreaterThan(50)
   })
 
-  test('returns an operand exactly when that operand includes the other', () => {
-    check(
+  test('returns an operand exactly when that operand includes the other', async () => {
+    await fc.assert(
       fc.property(position, position, (a, b) => {
         expect(same(a.join(b), a)).toBe(a.includes(b))
       }),
     )
   })
 
-  test('keeps entries sorted, has one per timeline, and does not change its operands', () => {
-    check(
+  test('keeps entries sorted, has one per timeline, and does not change its operands', async () => {
+    await fc.assert(
       fc.property(position, position, (a, b) => {
         const before = [a.toString(), b.toString()]
         const timelines = a.join(b).entries.map(e => e.lineage)
@@ -121,8 +120,8 @@ describe('the join', () => {
 })
 
 describe('64 bits', () => {
-  test('neighbouring offsets differ up to the greatest one, unlike with doubles or signed integers', () => {
-    check(
+  test('neighbouring offsets differ up to the greatest one, unlike with doubles or signed integers', async () => {
+    await fc.assert(
       fc.property(fc.bigInt(2n ** 53n, MAX - 1n), offset => {
         const [low, high] = [Position.at('a', offset), Position.at('a', offset + 1n)]
         expect(low.compare(high)).toBe('before')
@@ -152,9 +151,9 @@ describe('64 bits', () => {
 })
 
 describe('Position.sharedBy', () => {
-  test('for one it is the join, for all the greatest lower bound', () => {
+  test('for one it is the join, for all the greatest lower bound', async () => {
     let lowerBounds = 0
-    check(
+    await fc.assert(
       fc.property(fc.array(small, { minLength: 1, maxLength: 4 }), small, (positions, bound) => {
         expect(
           same(
@@ -173,8 +172,8 @@ describe('Position.sharedBy', () => {
     expect(lowerBounds).toBeGreaterThan(50)
   })
 
-  test('each entry of it is included by as many, and nothing further on is', () => {
-    check(
+  test('each entry of it is included by as many, and nothing further on is', async () => {
+    await fc.assert(
       fc.property(fc.array(small, { minLength: 1, maxLength: 4 }), fc.nat(3), (positions, n) => {
         const count = (n % positions.length) + 1
         const shared = Position.sharedBy(count, positions)

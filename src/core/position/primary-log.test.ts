@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { PrimaryLog } from './primary-log.js'
 
@@ -43,9 +43,9 @@ function play({ writes, internalQueries }: typeof run extends fc.Arbitrary<infer
   return { log, end: answers.at(-1)!.answeredAt, endOffset: steps.at(-1)!.offset, offsetAt }
 }
 
-test('at the returned time, the primary had not passed the offset, so an age is never too small', () => {
+test('at the returned time, the primary had not passed the offset, so an age is never too small', async () => {
   let answered = 0
-  fc.assert(
+  await fc.assert(
     fc.property(
       run,
       fc.array(fc.double({ min: 0, max: 1.1, noNaN: true }), { minLength: 20, maxLength: 20 }),
@@ -66,8 +66,8 @@ test('at the returned time, the primary had not passed the offset, so an age is 
   expect(answered).toBeGreaterThan(1_000)
 })
 
-test('the primary had really passed an offset when the log says so', () => {
-  fc.assert(
+test('the primary had really passed an offset when the log says so', async () => {
+  await fc.assert(
     fc.property(run, fc.double({ min: 0, max: 1.1, noNaN: true }), (played, share) => {
       const { log, end, endOffset, offsetAt } = play(played)
       const applied = BigInt(Math.floor(Number(endOffset) * share))

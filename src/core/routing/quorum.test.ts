@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { answer, clusterAt, ids, newCluster, promote, SeparateServers, T1, T2 } from '../../../test/core/fixtures.js'
 import type { Cluster } from '../cluster/cluster.js'
@@ -71,24 +71,30 @@ describe('w + r > n', () => {
     expect([quorum().fenced, quorum(2, { allowPartial: true }).fenced]).toEqual([true, false])
   })
 
-  test('any w nodes and any r nodes have one in common', () => {
-    fc.assert(
-      fc.property(fc.integer({ min: 1, max: 9 }), fc.nat(), fc.nat(), fc.infiniteStream(fc.nat()), (n, a, b, random) => {
-        const [w, r] = [(a % n) + 1, (b % n) + 1]
-        const nodes = Array.from({ length: n }, (_, i) => i)
-        const pick = (size: number) => {
-          const rest = [...nodes]
-          return Array.from({ length: size }, () => rest.splice(random.next().value % rest.length, 1)[0]!)
-        }
-        const [written, read] = [pick(w), pick(r)]
-        let refused = false
-        try {
-          checkQuorums([quorum(r)], quorum(w), ofSize(n))
-        } catch {
-          refused = true
-        }
-        expect(refused || read.some(node => written.includes(node))).toBe(true)
-      }),
+  test('any w nodes and any r nodes have one in common', async () => {
+    await fc.assert(
+      fc.property(
+        fc.integer({ min: 1, max: 9 }),
+        fc.nat(),
+        fc.nat(),
+        fc.iterator(fc.nat(), { minLength: Number.POSITIVE_INFINITY }),
+        (n, a, b, random) => {
+          const [w, r] = [(a % n) + 1, (b % n) + 1]
+          const nodes = Array.from({ length: n }, (_, i) => i)
+          const pick = (size: number) => {
+            const rest = [...nodes]
+            return Array.from({ length: size }, () => rest.splice(random.next().value! % rest.length, 1)[0]!)
+          }
+          const [written, read] = [pick(w), pick(r)]
+          let refused = false
+          try {
+            checkQuorums([quorum(r)], quorum(w), ofSize(n))
+          } catch {
+            refused = true
+          }
+          expect(refused || read.some(node => written.includes(node))).toBe(true)
+        },
+      ),
     )
   })
 })

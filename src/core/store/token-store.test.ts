@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { Position } from '../position/position.js'
 import { memoryTokenStore } from './token-store.js'
@@ -9,7 +9,7 @@ const position = fc
 
 test('raise joins positions: the order of calls does not matter, and the store never goes back', async () => {
   await fc.assert(
-    fc.asyncProperty(fc.array(position, { minLength: 1 }), async raised => {
+    fc.property(fc.array(position, { minLength: 1 }), async raised => {
       const store = memoryTokenStore({ maxUsers: 10 })
       let all = Position.zero
       for (const each of raised) {

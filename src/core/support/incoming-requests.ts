@@ -16,7 +16,7 @@ function onStart(message: unknown): void {
   }
 
   enter()
-  // A handler may go on when it has the body. From Node 24 on, that event has the connection's context.
+  // A handler may go on when it has the body. That event has the connection's context.
   const { request } = message as { readonly request: IncomingMessage }
   request.on('end', enter)
 }
@@ -27,7 +27,7 @@ export class IncomingRequests {
 
   /**
    * One object for all work that a request has started, or `undefined` for other work. Requests count only from the first call
-   * on, because on Node 20 an `AsyncLocalStorage` slows down every promise of the process.
+   * on, so that a process that never asks does no work for its requests.
    */
   current(): object | undefined {
     if (this.#isNew) {

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { RecentMap } from './recent-map.js'
 
@@ -25,9 +25,9 @@ class Model {
   }
 }
 
-test('keeps the entries that were used last, within its limit', () => {
+test('keeps the entries that were used last, within its limit', async () => {
   const step = fc.record({ method: fc.constantFrom('get', 'peek', 'set', 'delete'), key: fc.constantFrom(...'abcdef') })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 60 }), steps => {
       let evicted = 0
       const [map, model] = [new RecentMap<string, number>(3, () => evicted++), new Model()]

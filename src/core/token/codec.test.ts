@@ -1,6 +1,6 @@
 import { createHash, createHmac } from 'node:crypto'
 import { readFileSync } from 'node:fs'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterEach, describe, expect, test, vi } from 'vitest'
 import { SECRET, T1, T2 } from '../../../test/core/fixtures.js'
 import { Position } from '../position/position.js'
@@ -53,11 +53,11 @@ function signed(body: Uint8Array): string {
 const bodyOf = (token: string) => bytesOf(token).subarray(0, -SIGNATURE_BYTES)
 
 describe('round trip', () => {
-  test('a history in up to two ordinary timelines returns unchanged', () => {
+  test('a history in up to two ordinary timelines returns unchanged', async () => {
     const ordinary = fc
       .array(fc.record({ lineage: fc.constantFrom(T1, T2, 'eu'), offset: fc.bigInt(0n, MAX) }), { maxLength: 3 })
       .map(entries => Position.of(entries))
-    fc.assert(
+    await fc.assert(
       fc.property(ordinary, ordinary, fc.boolean(), user, (writes, reads, uncertain, boundTo) => {
         const history = { writes, reads, uncertain }
         expect(sameHistory(codec.decode(codec.encode(history, { boundTo }), { boundTo }), history)).toBe(true)
@@ -65,9 +65,9 @@ describe('round trip', () => {
     )
   })
 
-  test('any history fits, and returns unchanged or as uncertain', { timeout: 120_000 }, () => {
+  test('any history fits, and returns unchanged or as uncertain', { timeout: 120_000 }, async () => {
     let [kept, folded] = [0, 0]
-    fc.assert(
+    await fc.assert(
       fc.property(historyOf(8), user, (history, boundTo) => {
         const token = codec.encode(history, { boundTo })
         expect(token.length).toBeLessThanOrEqual(MAX_TOKEN_LENGTH)
@@ -209,17 +209,17 @@ describe('altered tokens are refused', () => {
 })
 
 describe('invalid input is refused, and no other error is thrown', () => {
-  test('any string', () => {
-    fc.assert(
+  test('any string', async () => {
+    await fc.assert(
       fc.property(fc.string({ unit: 'binary', maxLength: 300 }), text => {
         expect(rejection(text)).toBe(text.length > MAX_TOKEN_LENGTH ? 'oversized' : 'malformed')
       }),
     )
   })
 
-  test('any bytes, even if they begin like a valid token', () => {
+  test('any bytes, even if they begin like a valid token', async () => {
     const head = bytesOf(codec.encode(EMPTY_HISTORY)).subarray(0, 12)
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 192 - 12 }), bytes => {
         expect(rejection(Buffer.from(bytes).toString('base64url'))).toBeDefined()
         expect(['malformed', 'bad-signature']).toContain(rejection(Buffer.concat([head, bytes]).toString('base64url')))
@@ -228,8 +228,8 @@ describe('invalid input is refused, and no other error is thrown', () => {
     )
   })
 
-  test('values that are no strings, as parsers of query strings return them', () => {
-    fc.assert(
+  test('values that are no strings, as parsers of query strings return them', async () => {
+    await fc.assert(
       fc.property(
         fc.anything().filter(each => typeof each !== 'string'),
         each => {
@@ -291,8 +291,8 @@ describe('tokens of other versions', () => {
 })
 
 describe('users', () => {
-  test('a bound token is accepted only for its user, and not without a user', () => {
-    fc.assert(
+  test('a bound token is accepted only for its user, and not without a user', async () => {
+    await fc.assert(
       fc.property(fc.string(), fc.string(), (ann, bob) => {
         const token = codec.encode(wrote(1n), { boundTo: ann })
         expect(rejection(token, { boundTo: ann })).toBeUndefined()
@@ -348,7 +348,7 @@ describe('issue time', () => {
 describe('the cache of verified tokens', () => {
   const hour = 3_600_000
 
-  test('gives the same results as a codec without a cache', () => {
+  test('gives the same results as a codec without a cache', async () => {
     const ahead = new VirtualClock()
     ahead.wallOffsetMs += hour
     const issuers = [codec, new TokenCodec({ secret: SECRET, clock: ahead }), new TokenCodec({ secret: OTHER_SECRET, clock })]
@@ -360,7 +360,7 @@ describe('the cache of verified tokens', () => {
       boundTo: fc.constantFrom(...users),
       wallMs: fc.constantFrom(0, hour),
     })
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 40 }), steps => {
         const moving = new VirtualClock()
         const create = () => new TokenCodec({ secret: SECRET, clock: moving })

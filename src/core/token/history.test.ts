@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { Position } from '../position/position.js'
 import { EMPTY_HISTORY, type History, joinHistories, sameHistory, UNCERTAIN_HISTORY } from './history.js'
@@ -8,8 +8,8 @@ const position = fc
   .map(entries => Position.of(entries))
 const history: fc.Arbitrary<History> = fc.record({ writes: position, reads: position, uncertain: fc.boolean() })
 
-test('the join of histories is commutative, associative and idempotent', () => {
-  fc.assert(
+test('the join of histories is commutative, associative and idempotent', async () => {
+  await fc.assert(
     fc.property(history, history, history, (a, b, c) => {
       expect(sameHistory(joinHistories(a, b), joinHistories(b, a))).toBe(true)
       expect(sameHistory(joinHistories(joinHistories(a, b), c), joinHistories(a, joinHistories(b, c)))).toBe(true)
@@ -19,8 +19,8 @@ test('the join of histories is commutative, associative and idempotent', () => {
   )
 })
 
-test('a join includes both histories, and keeps writes and reads apart', () => {
-  fc.assert(
+test('a join includes both histories, and keeps writes and reads apart', async () => {
+  await fc.assert(
     fc.property(history, history, (a, b) => {
       const joined = joinHistories(a, b)
       expect(joined.writes.compare(a.writes.join(b.writes))).toBe('equal')
@@ -30,8 +30,8 @@ test('a join includes both histories, and keeps writes and reads apart', () => {
   )
 })
 
-test('joining the empty history changes nothing; joining the uncertain one only adds uncertainty', () => {
-  fc.assert(
+test('joining the empty history changes nothing; joining the uncertain one only adds uncertainty', async () => {
+  await fc.assert(
     fc.property(history, a => {
       expect(sameHistory(joinHistories(a, EMPTY_HISTORY), a)).toBe(true)
       expect(sameHistory(joinHistories(UNCERTAIN_HISTORY, a), { ...a, uncertain: true })).toBe(true)

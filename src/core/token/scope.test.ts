@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { SECRET, T1, T2 } from '../../../test/core/fixtures.js'
 import { Position } from '../position/position.js'
@@ -55,9 +55,9 @@ const step = fc.oneof(
 )
 
 describe('soundness', () => {
-  test('a read always waits for the last write of its scope, in random runs', () => {
+  test('a read always waits for the last write of its scope, in random runs', async () => {
     let [folded, separate] = [0, 0]
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { minLength: 5, maxLength: 40 }), steps => {
         const authors: Author[] = [
           { history: EMPTY_HISTORY, truth: [] },
@@ -98,11 +98,11 @@ describe('soundness', () => {
     expect([folded > 10, separate > 1_000]).toEqual([true, true])
   })
 
-  test('up to eight scopes delay only their own reads, also after a token', () => {
+  test('up to eight scopes delay only their own reads, also after a token', async () => {
     const writes = fc.array(fc.record({ scope: fc.nat({ max: MAX_MARKS - 1 }), offset: fc.integer({ min: 1, max: 1_000 }) }), {
       maxLength: 30,
     })
-    fc.assert(
+    await fc.assert(
       fc.property(writes, fc.boolean(), (all, carried) => {
         const own: Author = { history: EMPTY_HISTORY, truth: [] }
         for (const { scope, offset } of all) write(own, [SCOPES[scope]!], at(offset))
@@ -161,8 +161,8 @@ describe('marks', () => {
     .array(fc.tuple(fc.nat({ max: 3 }), position), { maxLength: 4 })
     .map(entries => new Map(entries))
 
-  test('their join is commutative, associative and idempotent', () => {
-    fc.assert(
+  test('their join is commutative, associative and idempotent', async () => {
+    await fc.assert(
       fc.property(marks, marks, marks, (a, b, c) => {
         expect(sameMarks(joinMarks(a, b), joinMarks(b, a))).toBe(true)
         expect(sameMarks(joinMarks(joinMarks(a, b), c), joinMarks(a, joinMarks(b, c)))).toBe(true)
@@ -171,13 +171,13 @@ describe('marks', () => {
     )
   })
 
-  test('joining histories within the limit is, too, for every read', () => {
+  test('joining histories within the limit is, too, for every read', async () => {
     const history: fc.Arbitrary<History> = fc
       .record({ writes: position, marks, reads: position, uncertain: fc.boolean() })
       .map(({ writes, marks: all, ...rest }) => ({ ...rest, ...boundMarks(writes, all) }))
     const required = (each: History) =>
       [undefined, [0], [1], [2], [3]].map(scopes => neededBy(each, 'read-your-writes', scopes).toString())
-    fc.assert(
+    await fc.assert(
       fc.property(history, history, history, (a, b, c) => {
         expect(sameHistory(joinHistories(a, b), joinHistories(b, a))).toBe(true)
         expect(sameHistory(joinHistories(a, { ...a }), a)).toBe(true)

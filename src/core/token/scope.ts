@@ -85,5 +85,6 @@ export function boundMarks(
  * does no harm.
  */
 function age(mark: Position): bigint {
+  // biome-ignore lint/complexity/useMathMinMax: Math.max() throws on a bigint
   return mark.entries.reduce((newest, { offset }) => (offset > newest ? offset : newest), 0n)
 }

@@ -1,13 +1,13 @@
 import { createHmac } from 'node:crypto'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { MAX_TOKEN_BYTES, SIGNATURE_BYTES } from './layout.js'
 import { Signer } from './signer.js'
 
-test.each([16, 63, 64, 65, 200])("signs as Node's HMAC does, message after message, with a secret of %i bytes", length => {
+test.each([16, 63, 64, 65, 200])("signs as Node's HMAC does, message after message, with a secret of %i bytes", async length => {
   const secrets = fc.uint8Array({ minLength: length, maxLength: length })
   const tokens = fc.array(fc.uint8Array({ minLength: SIGNATURE_BYTES, maxLength: MAX_TOKEN_BYTES, size: 'max' }))
-  fc.assert(
+  await fc.assert(
     fc.property(secrets, tokens, (secret, all) => {
       const signer = new Signer(Buffer.from(secret))
       for (const bytes of all) {

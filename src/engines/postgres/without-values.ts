@@ -49,7 +49,7 @@ function strip(text: string, orParameters: boolean, cutsAtDoubt: boolean): strin
   let values = 0
   let wordStart = -1
 
-  for (let at = 0; at < text.length; ) {
+  for (let at = 0; at < text.length;) {
     const start = at
     const code = text.charCodeAt(start)
     if (isLetter(code)) {
@@ -145,7 +145,7 @@ function endOfDollarToken(text: string, start: number): number {
 }
 
 function endOfString(text: string, from: number, hasEscapes: boolean): number {
-  for (let at = from; at < text.length; ) {
+  for (let at = from; at < text.length;) {
     const code = text.charCodeAt(at++)
     if (code === BACKSLASH && hasEscapes) at++
     if (code !== QUOTE) continue

@@ -102,8 +102,8 @@ export function openThenContinue<S extends HttpSession>(open: () => S | Promise<
     return
   }
 
-  // The promise gives the request an async context of its own. On Node 20, a handler's `enterWith` would otherwise change the
-  // connection's, and its tenant would reach the next request there.
+  // The promise gives the request an async context of its own, so a handler's `enterWith` cannot reach the next request on
+  // the connection.
   Promise.resolve(opened).then(session => session.run(next), next)
 }
 

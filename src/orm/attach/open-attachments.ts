@@ -39,7 +39,6 @@ export async function openAttachments(
   if (open.length > 0) await start(engine, lifecycle, open)
   lifecycle.compareParsers()
 
-  db.partsForAdapter().expectReopening()
   if (open.length === 0) await db.close()
   return attachments
 }

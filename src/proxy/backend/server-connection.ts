@@ -79,7 +79,7 @@ export class ServerConnection implements SocketLease {
     this.node = node
     this.server = server
     this.outbox = new Outbox(server.socket, this.expected)
-    server.socket.on('data', chunk => this.#receive(chunk))
+    server.socket.on('data', (chunk: Buffer) => this.#receive(chunk))
     server.socket.on('close', () => this.#closed())
     server.socket.resume()
   }

@@ -118,7 +118,7 @@ export class ClientSession implements Client, Receiver {
   start(socket: Socket): void {
     this.#socket = socket
     this.output = new Output(socket, () => this.servers.primary)
-    socket.on('data', chunk => {
+    socket.on('data', (chunk: Buffer) => {
       if (this.#phase === 'ended' || this.#phase === 'leaving') return
       this.#requests.push(chunk)
       this.#work()

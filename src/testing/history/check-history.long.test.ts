@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { naiveCheck } from '../../../test/support/naive-checker.js'
 import { checkHistory } from './check-history.js'
@@ -94,7 +94,7 @@ function nameOf({ rule, key, records: [atFault] }: Violation): string {
 test('agrees with the naive checker on histories of any kind', async () => {
   const seen = new Map<string, number>()
   await fc.assert(
-    fc.asyncProperty(wild, async records => {
+    fc.property(wild, async records => {
       const report = await checkHistory(records, EVERYTHING)
       const cases = naiveCheck(records)
       for (const rule of RULE_NAMES) {
@@ -134,7 +134,7 @@ test('agrees with the naive checker on histories of any kind', async () => {
 
 test('a counterexample shows its violation, and each of its records is needed for that', async () => {
   await fc.assert(
-    fc.asyncProperty(wild, async records => {
+    fc.property(wild, async records => {
       const { violations } = await checkHistory(records, EVERYTHING)
       for (const violation of violations) {
         const { counterexample } = violation

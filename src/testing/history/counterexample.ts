@@ -49,7 +49,7 @@ class Attempts {
 function withoutParts(all: readonly HistoryRecord[], attempts: Attempts): readonly HistoryRecord[] {
   let needed = all
   for (let size = Math.max(1, needed.length); size >= 1; size = Math.floor(size / 2)) {
-    for (let from = 0; from < needed.length && attempts.allows(needed.length); ) {
+    for (let from = 0; from < needed.length && attempts.allows(needed.length);) {
       const fewer = needed.toSpliced(from, size)
       if (attempts.suffice(fewer)) {
         needed = fewer

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { type Fault, KEYS, play, SESSIONS, type Step } from '../../../test/support/model-store.js'
 import { checkHistory } from './check-history.js'
@@ -19,7 +19,7 @@ test('a correct store breaks no rule, even with failovers and lost answers, and 
   const checked = new Map<RuleName, number>()
   let reports = 0
   await fc.assert(
-    fc.asyncProperty(steps, async some => {
+    fc.property(steps, async some => {
       const { rules, violations, lostWrites } = await checkHistory(play(some))
       expect(violations).toEqual([])
       expect(RULE_NAMES.filter(rule => rules[rule].undecided > 0)).toEqual([])
@@ -40,7 +40,7 @@ test.each(faults)('a store that breaks %s breaks only that rule', async fault =>
   const blamed: readonly RuleName[] = fault === 'lost-writes-reported' ? ['read-your-writes', 'monotonic-reads', fault] : [fault]
   let histories = 0
   await fc.assert(
-    fc.asyncProperty(steps, async some => {
+    fc.property(steps, async some => {
       const { rules } = await checkHistory(play(some, fault), { maxViolationsPerRule: 0 })
       const broken = RULE_NAMES.filter(rule => rules[rule].violations > 0)
       expect(broken.filter(rule => !blamed.includes(rule))).toEqual([])

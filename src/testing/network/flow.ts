@@ -42,7 +42,7 @@ export class Flow {
     this.#from = from
     this.#to = to
     this.#conditions = conditions
-    from.on('data', bytes => this.#arrived(bytes))
+    from.on('data', (bytes: Buffer) => this.#arrived(bytes))
     from.on('end', () => this.#arrived(undefined))
     to.on('drain', () => this.#handOn())
   }

@@ -117,7 +117,7 @@ export class Link {
     this.#connections.add(connection)
     // This listener comes after the connection's, so the request itself is not delayed.
     if (beginsDelay) {
-      client.on('data', request => {
+      client.on('data', (request: Buffer) => {
         delayed ||= beginsDelay(request)
       })
     }

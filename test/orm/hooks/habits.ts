@@ -120,7 +120,7 @@ function testSetUp(servers: Servers, apps: Apps): void {
     })
 
     await app.query(sql.leaveState)
-    for (let seen = -1; seen < queries.length; ) {
+    for (let seen = -1; seen < queries.length;) {
       seen = queries.length
       await Promise.all(queries)
       // Gives a reset the time to call the listener again.
@@ -189,7 +189,7 @@ function testWorkOfListeners(servers: Servers, apps: Apps): void {
     })
 
     await app.query(sql.leaveState)
-    for (let seen = -1; seen < calls.length; ) {
+    for (let seen = -1; seen < calls.length;) {
       seen = calls.length
       await Promise.all(calls)
       for (let trip = 0; trip < 5; trip++) await servers.cluster.query('primary', 'SELECT 1')

@@ -28,7 +28,7 @@ export function shapeOf(text: string): string {
   let shape = ''
   let copied = 0
   let previous: string | undefined
-  for (let at = skipUnchanged(text, 0); at < text.length; ) {
+  for (let at = skipUnchanged(text, 0); at < text.length;) {
     const { end, placeholder } = partAt(text, at)
     if (end < 0) return text
 

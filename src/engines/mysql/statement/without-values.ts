@@ -22,7 +22,7 @@ interface Part {
 export function withoutValues(text: string): string {
   const head = text.slice(0, MAX_CHARACTERS)
   let masked = ''
-  for (let at = 0; at >= 0 && at < head.length; ) {
+  for (let at = 0; at >= 0 && at < head.length;) {
     const { shown, end } = partAt(head, at)
     masked += shown
     at = end

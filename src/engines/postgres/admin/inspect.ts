@@ -45,9 +45,7 @@ export interface InspectionFailure extends ConnectionFailure {
 }
 
 export type Inspection =
-  | { readonly facts: ServerFacts }
-  | { readonly failure: InspectionFailure }
-  | { readonly oldVersion: string }
+  { readonly facts: ServerFacts } | { readonly failure: InspectionFailure } | { readonly oldVersion: string }
 
 /** The server is too old to be inspected. The message is its major version. */
 class TooOldError extends Error {}

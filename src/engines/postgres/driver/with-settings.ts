@@ -1,5 +1,4 @@
 import { copyInstance } from '../../../core/support/copy-instance.js'
-import { copyWith } from '../../../core/support/copy-with.js'
 import type { QueryInput } from './driver-query.js'
 
 /**
@@ -8,7 +7,7 @@ import type { QueryInput } from './driver-query.js'
  */
 export function withSettings(input: QueryInput, settings: object): Exclude<QueryInput, string> {
   if (typeof input === 'string') return { text: input, ...settings }
-  if (isPlain(input)) return copyWith(input, settings)
+  if (isPlain(input)) return { ...input, ...settings }
   return copyInstance(input, { text: input.text, values: input.values, ...settings })
 }
 

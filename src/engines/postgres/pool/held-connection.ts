@@ -2,7 +2,6 @@
 
 import type pg from 'pg'
 import { usesRemoteApply } from '../../../core/routing/write-policy.js'
-import { copyWith } from '../../../core/support/copy-with.js'
 import type { Transaction } from '../../../core/transaction/transaction.js'
 import type { StepAnswer, StepOutcome, StepPlan, TransactionLink } from '../../../core/transaction/transaction-steps.js'
 import { type ClientStatement, type Effect, SqlHeldConnection, type StatementResult } from '../../sql/pool/held-connection.js'
@@ -150,7 +149,7 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
     this.#noteRole(statement)
 
     return readWithTimeout(this.lease.connection, statement.input, options.signal, (input, signal) =>
-      super.read({ ...statement, input, options: copyWith(options, { signal }) }),
+      super.read({ ...statement, input, options: { ...options, signal } }),
     )
   }
 

@@ -1,7 +1,6 @@
 /** The client object that `connect()` gives to an application inside a session. */
 import { EventEmitter } from 'node:events'
 import type pg from 'pg'
-import { copyWith } from '../../../core/support/copy-with.js'
 import { ClientEvents, type Listener } from '../driver/client-events.js'
 import { secretKeyOf, showFields, unconnectedClient, unconnectedWire, wireOf } from '../driver/client-fields.js'
 import { type Connection, type Driver, isDestroyed } from '../driver/driver.js'
@@ -43,7 +42,7 @@ export class RoutedClient extends EventEmitter {
     this.#primary = primary
     const onHold = (connection: Connection | undefined) => this.#events.listenTo(this.#isEnded ? undefined : connection)
     const onBroken = (error: unknown) => this.#isEnded || this.#events.emitLoss(error)
-    this.#checkout = new Checkout(copyWith(options, { onHold, onBroken, onDrain: () => this.#events.emit('drain') }))
+    this.#checkout = new Checkout({ ...options, onHold, onBroken, onDrain: () => this.#events.emit('drain') })
     this.#events.checkedOut(this.#checkout.notified)
     const { query, release, setTypeParser, getTypeParser } = this.#checkout
     this.query = query

@@ -4,7 +4,6 @@
  * At a timeout, the driver closes a connection that pipelines. The client would lose its settings and locks. So
  * Tidemark cancels the statement first, and the connection stays. The driver's own timer is only the last resort.
  */
-import { returnController, takeController } from '../../../core/support/spare-controllers.js'
 import { clearTimeout, setTimeout } from '../../../core/support/timers.js'
 import type { Connection, QueryInput } from '../driver/driver.js'
 import { DRIVER_TIMEOUT } from '../driver/driver-errors.js'
@@ -66,15 +65,8 @@ export function readWithTimeout<R>(
   const timer = startTimer(connection, input, timeout => ended.abort(timeout))
   if (timer === undefined) return read(input, signal)
 
-  // Not `AbortSignal.any`: on Node 20, a long-lived signal would grow with each statement.
-  const ended = takeController()
-  const onAbort = () => ended.abort(signal?.reason)
-  if (signal?.aborted) onAbort()
-  signal?.addEventListener('abort', onAbort)
+  const ended = new AbortController()
+  const either = signal === undefined ? ended.signal : AbortSignal.any([signal, ended.signal])
 
-  return read(withSettings(input, { query_timeout: timer.timeoutMs }), ended.signal).finally(() => {
-    timer.stop()
-    signal?.removeEventListener('abort', onAbort)
-    returnController(ended)
-  })
+  return read(withSettings(input, { query_timeout: timer.timeoutMs }), either).finally(() => timer.stop())
 }

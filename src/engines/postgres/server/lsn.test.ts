@@ -1,12 +1,12 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { endOfLastRecord, formatLsn, parseLsn } from './lsn.js'
 
 const anyLsn = fc.bigInt({ min: 0n, max: 0xffff_ffff_ffff_ffffn })
 const geometry = { segmentSize: 16n * 1024n * 1024n, blockSize: 8192n }
 
-test('formatting and parsing an LSN keeps all 64 bits', () => {
-  fc.assert(
+test('formatting and parsing an LSN keeps all 64 bits', async () => {
+  await fc.assert(
     fc.property(anyLsn, lsn => {
       expect(parseLsn(formatLsn(lsn))).toBe(lsn)
     }),
@@ -29,7 +29,7 @@ test('subtracts the header of a page, and of a segment', () => {
   expect(endOfLastRecord(segment + 8192n + 24n, geometry)).toBe(segment + 8192n)
 })
 
-test('rounds no other position, so a fence is never in front of its record', () => {
+test('rounds no other position, so a fence is never in front of its record', async () => {
   const segment = 5n * geometry.segmentSize
   // Records may end 40 bytes into a page that is not the first of its segment, and 24 bytes into one that is.
   for (const lsn of [
@@ -43,7 +43,7 @@ test('rounds no other position, so a fence is never in front of its record', () 
   ]) {
     expect(endOfLastRecord(lsn, geometry)).toBe(lsn)
   }
-  fc.assert(
+  await fc.assert(
     fc.property(anyLsn, lsn => {
       const end = endOfLastRecord(lsn, geometry)
       expect(end === lsn || end % geometry.blockSize === 0n).toBe(true)

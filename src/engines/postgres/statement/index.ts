@@ -28,7 +28,6 @@
  *   and after any other such statement the connection is reset. A single write carries its reset along.
  * - **A standby's refusal is remembered only when the primary has run the statement.** PostgreSQL
  *   refuses some *values* with the same codes, and one caller's value must not affect others.
- * - **A crashed parser is replaced** (`statement/text/parser.ts`), since WebAssembly never gets its stack back.
  * - **A time-out is the final answer.** On the next node the read would take as long again. Tidemark
  *   cancels the statement on the server (`pool/timed-statement.ts`).
  */
@@ -40,7 +39,7 @@ export type { StateUse } from './catalog/state-use.js'
 export { tableScopes } from './catalog/table-scopes.js'
 export { ClassifiedStatement, STATEMENT_CACHE_DEFAULTS, StatementCache } from './statement-cache.js'
 export { analyse, unknownStatement } from './text/analyse.js'
-export { isParserLoaded, loadParser, parserReplacement } from './text/parser.js'
+export { isParserLoaded, loadParser } from './text/parser.js'
 export { parseSearchPath, type SearchPath, searchPath } from './text/search-path.js'
 export type { SessionUse } from './text/session-use.js'
 export type { SettingChange, Statement } from './text/statement.js'

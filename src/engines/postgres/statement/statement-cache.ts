@@ -8,7 +8,7 @@ import { tableScopes } from './catalog/table-scopes.js'
 import { onlyReads, refusal, type StandbyVerdict, standbyVerdict, writesElsewhere } from './catalog/verdict.js'
 import { analyse, unknownStatement } from './text/analyse.js'
 import { MAX_SHORTENED, shortened, skimmed } from './text/long-text.js'
-import { CRASHED, isParserUsable, requireParser } from './text/parser.js'
+import { CRASHED, requireParser } from './text/parser.js'
 import type { SessionUse } from './text/session-use.js'
 import { holdsForAllValues, shapeOf } from './text/shape.js'
 import type { Statement } from './text/statement.js'
@@ -161,10 +161,9 @@ export class StatementCache {
     maxSize: 4 * MAX_SHORTENED,
     sizeCalculation: (_, text) => text.length,
   })
-  readonly #notNow = new ClassifiedStatement(unknownStatement('the parser is being replaced'))
   /** The most recently used of `#entries`. A statement is looked up several times on its way. */
   #lastText: string | undefined
-  #last = this.#notNow
+  #last!: ClassifiedStatement
 
   constructor(options: StatementCacheOptions = {}) {
     requireParser()
@@ -191,7 +190,6 @@ export class StatementCache {
 
     let classified = this.#entries.get(text)
     if (classified === undefined) {
-      if (!isParserUsable()) return this.#notNow
       if (text.length > this.#maxCharacters) return this.#long.get(text) ?? this.#addLong(text)
 
       classified = this.#byShape(text) ?? this.#classified(text, analyse(text))
@@ -211,7 +209,7 @@ export class StatementCache {
     if (known !== undefined) return known || undefined
 
     const statement = analyse(shape)
-    // The text is nested as deeply as its shape, and the parser survives only a few crashes.
+    // The text is nested as deeply as its shape, so it would crash the parser again.
     if (statement.reason === CRASHED) return this.#classified(text, statement)
 
     const shared = holdsForAllValues(shape, statement) && new ClassifiedStatement(statement)

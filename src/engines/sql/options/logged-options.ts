@@ -2,14 +2,13 @@
 import { type LoggedStatement, statementLog } from '../../../core/events/statement-log.js'
 import { routeOf } from '../../../core/session/route-of.js'
 import type { Session } from '../../../core/session/session.js'
-import { copyWith } from '../../../core/support/copy-with.js'
 import type { StatementOptions } from './query-options.js'
 
 /** The options of an internal query that takes the path of the application's statements. */
 export const UNLOGGED: StatementOptions = Object.freeze({ logEntry: null })
 
 export function withEntry(options: StatementOptions, logEntry: LoggedStatement): StatementOptions {
-  return copyWith(options, { logEntry })
+  return { ...options, logEntry }
 }
 
 /** Whether the log is on, and no caller has begun an entry for this statement. */

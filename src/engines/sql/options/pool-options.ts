@@ -7,7 +7,6 @@
 
 import type { Scope } from '../../../core/execution/execution-context.js'
 import { isReadPool, READ_POOL, type Share } from '../../../core/fairness/pool-shares.js'
-import { copyWith } from '../../../core/support/copy-with.js'
 import { runsAnywhere, type SqlClassified } from '../statement/classified.js'
 import { optionsFor } from './options-call.js'
 import { NO_OPTIONS, type StatementOptions } from './query-options.js'
@@ -24,7 +23,7 @@ export function optionsOfPool(kind: Kind, scope: Scope): StatementOptions {
   const { side, share } = kind
   const options = withSide(kind, scope, optionsFor(scope))
   const isImplied = share === undefined || isReadPool(share) || (side !== undefined && typeof share === 'string')
-  return isImplied ? options : copyWith(options, { share })
+  return isImplied ? options : { ...options, share }
 }
 
 /**
@@ -53,6 +52,6 @@ export function withSide({ side, share }: Kind, scope: Scope, options: Statement
   if (optsIn) scope.needs.hasOptedIn = true
 
   const usual = side === 'primary' ? PRIMARY_POOL : optsIn ? REPLICA_POOL_OPTED_IN : REPLICA_POOL
-  const added = isReadPool(share) && share !== READ_POOL ? copyWith(usual, { share }) : usual
-  return options === NO_OPTIONS ? added : copyWith(options, added)
+  const added = isReadPool(share) && share !== READ_POOL ? { ...usual, share } : usual
+  return options === NO_OPTIONS ? added : { ...options, ...added }
 }

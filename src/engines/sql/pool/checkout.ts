@@ -32,7 +32,6 @@ import type { KeptValue } from '../../../core/routing/session-cache.js'
 import { COMMITTED } from '../../../core/routing/write-policy.js'
 import { Bookmark } from '../../../core/session/bookmark.js'
 import type { Session } from '../../../core/session/session.js'
-import { copyWith } from '../../../core/support/copy-with.js'
 import { untilAborted } from '../../../core/support/until-aborted.js'
 import { asPoolWork, isListener } from '../connections/repeated-set-up.js'
 import { optionsInTransaction } from '../options/in-transaction.js'
@@ -226,7 +225,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     let connection: C
     try {
       connection = await this.queue.waitFor(wait =>
-        this.connectFor(scope, this.withBookmark(scope, copyWith(options, { signal: options.signal ?? wait }))),
+        this.connectFor(scope, this.withBookmark(scope, { ...options, signal: options.signal ?? wait })),
       )
     } catch (error) {
       this.#connectError = error
@@ -284,7 +283,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     if (this.#bookmark !== undefined) bookmark.include(this.#bookmark)
     this.#bookmark = bookmark
     if (this.heldConnection !== undefined) this.heldConnection.transaction.bookmark = bookmark
-    return copyWith(options, { bookmark })
+    return { ...options, bookmark }
   }
 
   /** Runs a statement of a client without a connection, if it needs none for good. `undefined`: it needs one. */

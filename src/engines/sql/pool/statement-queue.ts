@@ -1,5 +1,3 @@
-import { returnController, takeController } from '../../../core/support/spare-controllers.js'
-
 const SETTLED = Promise.resolve()
 
 /** Runs the statements of one client one after the other, as a connection does. */
@@ -97,10 +95,9 @@ export class StatementQueue {
 
   /** Runs `work`, which may wait for a connection. The signal aborts when this queue fails the statement. */
   waitFor<T>(work: (wait: AbortSignal) => Promise<T>): Promise<T> {
-    const wait = takeController()
+    const wait = new AbortController()
     const end = () => {
       if (this.#wait === wait) this.#wait = this.#rejectRead = undefined
-      returnController(wait)
     }
     this.#wait = wait
     if (this.#cancellation !== undefined) wait.abort(this.#cancellation)

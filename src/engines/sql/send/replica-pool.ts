@@ -6,7 +6,6 @@
  */
 import type { Scope } from '../../../core/execution/execution-context.js'
 import { replica } from '../../../core/routing/replica.js'
-import { copyWith } from '../../../core/support/copy-with.js'
 import type { StatementOptions } from '../options/query-options.js'
 import type { SqlStatement } from '../statement/classified.js'
 
@@ -29,5 +28,5 @@ export function isReadOfReplicaPool(
 export function lagCheckOptions(statement: SqlStatement, options: StatementOptions, scope: Scope): StatementOptions | undefined {
   const hasThem = options.ladder === ON_ANY_REPLICA.ladder
   const lagCheckOf = typeof scope === 'object' ? scope : undefined
-  return !hasThem && isReadOfReplicaPool(statement, options) ? copyWith(options, { ...ON_ANY_REPLICA, lagCheckOf }) : undefined
+  return !hasThem && isReadOfReplicaPool(statement, options) ? { ...options, ...ON_ANY_REPLICA, lagCheckOf } : undefined
 }

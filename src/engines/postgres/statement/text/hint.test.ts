@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { beforeAll, expect, test } from 'vitest'
 import { analyse } from './analyse.js'
 import { loadParser } from './parser.js'
@@ -37,13 +37,14 @@ test.each([
   ['/* tidemark: replica? */ select 1', undefined],
   ['/* tidemark: secondary */ select 1', undefined],
   ['/* tidemark */ select 1', undefined],
+  ["/* tidemark: replica */ select '\u0001'", 'replica'],
   // here the comments cannot be recognised
-  ["/* tidemark: replica */ select '\u0001'", 'primary'],
+  ["/* tidemark: replica */ select 'unfinished", 'primary'],
 ])('%j', (text, hint) => {
   expect(analyse(text).hint).toBe(hint)
 })
 
-test('a quoted text is never a hint, and never hides one', () => {
+test('a quoted text is never a hint, and never hides one', async () => {
   const bits = fc.constantFrom(
     '/*',
     '*/',
@@ -64,7 +65,7 @@ test('a quoted text is never a hint, and never hides one', () => {
     fc.string({ unit: bits, maxLength: 12 }).map(content => `"a${content.replaceAll('"', '""')}"`),
     fc.string({ unit: bits, maxLength: 12 }).map(content => `$q$${content}$q$`),
   )
-  fc.assert(
+  await fc.assert(
     fc.property(quoted, quoted, (before, after) => {
       const statement = analyse(`select ${before}, ${after}`)
       expect(statement).toMatchObject({ kind: 'read', hint: undefined })

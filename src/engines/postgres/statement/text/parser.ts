@@ -1,13 +1,11 @@
 /**
- * Calls PostgreSQL's own parser, which is compiled to WebAssembly. Protects the process against two weaknesses of
- * that module: deeply nested SQL crashes it, and after some crashes it does not work any more.
+ * Calls PostgreSQL's own parser, which is compiled to WebAssembly.
  *
  * A parse can cost more than the read itself, and grows with the text. So the results are cached by text and by shape.
  */
 import { describeError } from '../../../../core/support/describe-error.js'
 import { ConfigurationError } from '../../../../core/support/errors.js'
 import { loadModule, parseSync, SqlError, scanSync } from './libpg-query.js'
-import { withoutOptimizer } from './without-optimizer.js'
 
 /** A node of the parse tree, or the fields of one. Keys that begin with a capital letter are node types. */
 export type Fields = Readonly<Record<string, unknown>>
@@ -21,7 +19,7 @@ export async function loadParser(): Promise<void> {
     throw new ConfigurationError(`the SQL parser could not be loaded (${describeError(cause)}). ${LOAD_ADVICE}`, { cause })
   })
   // V8 compiles the parser at its first use, in about 30 ms. No request should wait for that.
-  if (!loaded) withoutOptimizer(() => parse('SELECT 1'))
+  if (!loaded) parse('SELECT 1')
   loaded = true
 }
 
@@ -43,41 +41,19 @@ export function requireParser(): void {
  * Limits that keep deeply nested SQL from crashing the parser. A text with at most SAFE_CHARACTERS is safe. A longer
  * one is parsed only if it looks free of deep nesting (`isShallow`).
  *
- * A crash is a stack overflow inside the WebAssembly module. Each crash uses up a part of its stack for good.
- * Measured: after 30 crashes it is unusable. So after each crash Tidemark loads a new copy of the module, in about 10
- * ms. Until then the old copy may crash a few more times (TOLERATED_CRASHES).
+ * A crash is a stack overflow inside the WebAssembly module. The library then starts a new instance, which blocks the process
+ * for some milliseconds.
  *
  * The shortest text that overflows the stack has 15 kB (`1+1+1+…`).
  */
 const SAFE_CHARACTERS = 8 * 1024
 const SAFE_DEPTH = 500
-const TOLERATED_CRASHES = 5
-/** The names of the errors for a stack overflow and for a trap in WebAssembly. */
-const CRASH = /^(RangeError|RuntimeError)$/
-
-let crashes = 0
-let replacement: Promise<void> | undefined
-
-/** Whether a text can be parsed now. False after too many crashes, until a new copy of the parser is loaded. */
-export const isParserUsable = () => crashes <= TOLERATED_CRASHES
-
-/**
- * Resolves when a new copy of the parser has replaced the crashed one. Rejects if no copy could be loaded.
- * `undefined`: the parser has not crashed since the last replacement.
- */
-export const parserReplacement = () => replacement
-
-/** Replaces the parser after a crash: `loadModule` loads a new copy. The old copy serves until then. */
-async function replaceParser(): Promise<void> {
-  await loadModule()
-  crashes = 0
-  replacement = undefined
-}
+/** The library's message for a stack overflow. */
+const STACK_OVERFLOW = 'stack depth limit exceeded'
 
 /** Parses an SQL text. Returns its statements, or the reason why it could not be parsed. Never throws. */
 export function parse(text: string): { readonly statements: readonly Fields[] } | { readonly failure: string } {
   if (text === '') return { statements: [] }
-  if (!isParserUsable()) return { failure: 'the parser has crashed too often and is being replaced' }
   // The module stops at the first NUL, so it would judge only a part of the text.
   if (text.includes('\0')) return { failure: 'it contains a NUL character' }
   if (!isShallow(text)) return { failure: TOO_DEEP }
@@ -135,20 +111,14 @@ const isComment = ({ tokenName }: { readonly tokenName: string }) => tokenName =
 function scan(text: string) {
   try {
     return text === '' ? [] : scanSync(text).tokens
-  } catch (error) {
-    failureOf(error)
+  } catch {
     return undefined
   }
 }
 
 function failureOf(error: unknown): string {
-  if (error instanceof SqlError) return `it does not parse: ${error.message}`
-  if (!(error instanceof Error && CRASH.test(error.name))) return 'the parser failed on it'
-  crashes++
-  replacement ??= replaceParser()
-  // Callers of `parserReplacement()` get the error. Without one it must not become an unhandled rejection.
-  replacement.catch(() => {})
-  return CRASHED
+  if (!(error instanceof SqlError)) return 'the parser failed on it'
+  return error.message === STACK_OVERFLOW ? CRASHED : `it does not parse: ${error.message}`
 }
 
 /** The `reason` in the `Statement` of a text that has crashed the parser. */
@@ -161,7 +131,7 @@ const LIST_WORDS = /\b(?:and|or|when)\b/gi
 /**
  * Estimates whether a text is free of deep nesting. Nesting shows in two ways: by many open brackets, or by a long
  * part without a comma (`1+1+…`, `not not …`, `union`, `join`). Commas in strings can deceive the estimate, and then
- * the parser crashes. TOLERATED_CRASHES allows for that.
+ * the parser crashes.
  */
 function isShallow(original: string): boolean {
   if (original.length <= SAFE_CHARACTERS) return true

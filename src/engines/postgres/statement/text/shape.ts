@@ -10,7 +10,7 @@
 import { withoutValues } from '../../without-values.js'
 import type { Statement } from './statement.js'
 
-/** The parser stops at a NUL, and cannot find hints in a text with other control characters. */
+/** The parser refuses a NUL. Other control characters are so rare that their texts need no shape either. */
 const CONTROL_CHARACTER = /[^\P{Cc}\t\n\r]/u
 /** A string that may continue on the next line, so that a word in it may be split. */
 const CONTINUED_STRING = /'[ \t\f\v]*(?:--|[\n\r]\s*(?:--|'))/

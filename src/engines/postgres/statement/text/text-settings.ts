@@ -89,7 +89,7 @@ function changesBy({ kind, name, args, is_local }: Fields): SettingChange[] {
 
 /** Takes away casts that change no value. PostgreSQL writes one behind each string of a view or a policy. */
 function uncast(value: unknown): unknown {
-  for (let inner = value; ; ) {
+  for (let inner = value; ;) {
     const cast = nodeOf(inner, 'TypeCast')
     const type = isFields(cast?.typeName) ? cast.typeName : {}
     if (type.typmods !== undefined || !/^(text|varchar|bool)$/.test(builtInName(type.names))) return inner
@@ -174,7 +174,7 @@ function isPlainCall(value: unknown, name: RegExp, isArgument = isPlainValue): b
 
 /** A constant, a parameter, or a part of an element from FROM, perhaps with casts. */
 function isPlainValue(value: unknown): boolean {
-  for (let inner = value; ; ) {
+  for (let inner = value; ;) {
     const [cast, part] = [nodeOf(inner, 'TypeCast'), nodeOf(inner, 'A_Expr')]
     if (isFields(cast?.typeName) && PLAIN_TYPE.test(builtInName(cast.typeName.names))) inner = cast.arg
     else if (part !== undefined && builtInName(part.name) === '->>' && nodeOf(part.rexpr, 'A_Const')) inner = part.lexpr

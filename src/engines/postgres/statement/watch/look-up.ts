@@ -26,7 +26,7 @@ export async function lookUp(
   const requested = new NameList()
   const fingerprints: FingerprintRow[] = []
   let rows: readonly CatalogRow[] = []
-  for (let names = wanted.without(catalog.names); names.size > 0; ) {
+  for (let names = wanted.without(catalog.names); names.size > 0;) {
     requested.add(names)
     fingerprints.push(...(await query<FingerprintRow>(fingerprintQuery(names))))
     const found = await query<CatalogRow>(catalogQuery(names, withFamilies))

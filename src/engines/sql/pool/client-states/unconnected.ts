@@ -1,6 +1,5 @@
 import { NotReadyError } from '../../../../core/routing/degrade.js'
 import { NotServedError } from '../../../../core/routing/not-served-error.js'
-import { copyWith } from '../../../../core/support/copy-with.js'
 import { runsAnywhere } from '../../statement/classified.js'
 import type { SqlTypes } from '../../statement/sql-types.js'
 import type { ClientStatement } from '../held-connection.js'
@@ -65,9 +64,9 @@ export function holdConnectionFor<T extends SqlTypes>(
 
   const readOnly = plain?.isDeferred || beginsReadOnly(statement)
   // The options of `session.transaction()` may say `readOnly` although its isolation level needs the primary.
-  if (!readOnly) return client.holdConnection(scope, copyWith(options, { readOnly }), plain)
+  if (!readOnly) return client.holdConnection(scope, { ...options, readOnly }, plain)
 
-  return client.holdConnection(scope, copyWith(options, { on: options.on ?? hint, readOnly }), plain).catch(error => {
+  return client.holdConnection(scope, { ...options, on: options.on ?? hint, readOnly }, plain).catch(error => {
     const isRefusedByLadder = error instanceof NotServedError || error instanceof NotReadyError
     if (plain === undefined || !isRefusedByLadder) throw error
     return client.holdConnection(scope, options, plain)
