@@ -4,7 +4,7 @@ import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { whilePaused } from '../../support/replicas.js'
 import { Browser } from '../browser.js'
 import type { InstalledExample } from '../install-example.js'
-import { NODE_24, Running, writeControl } from './programs.js'
+import { Running, writeControl } from './programs.js'
 import { json } from './recipe-stories.js'
 
 const ROUNDS = 30
@@ -75,7 +75,7 @@ export function testPostgraphile(example: () => InstalledExample): void {
 
     async function start(variant: 'sessions' | 'control', env = {}): Promise<Running> {
       const servers = { PRIMARY_URL: cluster.url('primary'), REPLICA_URL: cluster.url('replica-1') }
-      const program = new Running(example(), 'recipes/postgraphile', variant, { ...servers, ...env }, NODE_24)
+      const program = new Running(example(), 'recipes/postgraphile', variant, { ...servers, ...env })
       onTestFinished(async ({ task }) => {
         await program.stop()
         if (task.result?.state === 'fail') console.error(program.output)

@@ -4,11 +4,7 @@ import { once } from 'node:events'
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { stripVTControlCharacters } from 'node:util'
-import { type InstalledExample, PROJECT } from '../install-example.js'
-
-/** For a program that does not run on Node 20. `npm run setup:servers` installs it. */
-export const NODE_24 =
-  Number.parseInt(process.versions.node, 10) >= 24 ? process.execPath : join(PROJECT, '.tmp/node-24/bin/node')
+import type { InstalledExample } from '../install-example.js'
 
 /** `sessions` is the example itself. `latest` has none of its glue. `control` lacks one thing that it needs. */
 export type Variant = 'sessions' | 'latest' | 'control'
@@ -80,17 +76,10 @@ export class Running {
   #onChange: (() => void)[] = []
   url = ''
 
-  constructor(
-    example: InstalledExample,
-    program: Program | `recipes/${string}`,
-    variant: Variant,
-    env: NodeJS.ProcessEnv,
-    execPath = process.execPath,
-  ) {
+  constructor(example: InstalledExample, program: Program | `recipes/${string}`, variant: Variant, env: NodeJS.ProcessEnv) {
     const file = join(example.directory, 'dist', variant === 'sessions' ? `${program}.js` : `${program}-${variant}.js`)
     const guarantee = variant === 'latest' ? { GUARANTEE: 'latest' } : { TIDEMARK_SECRET: 'a secret of the tests of the stacks' }
     this.#child = fork(file, {
-      execPath,
       execArgv: ['--import', new URL('probe.mjs', import.meta.url).href],
       env: { ...example.env, ...env, ...guarantee, PORT: '0' },
       silent: true,
