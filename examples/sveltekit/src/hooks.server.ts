@@ -1,7 +1,7 @@
-import { type Handle, redirect } from '@sveltejs/kit'
-import { sequence } from '@sveltejs/kit/hooks'
+import { redirect } from '@sveltejs/kit'
+import { type Handle, sequence } from '@sveltejs/kit/hooks'
 import { tokenExchange } from 'tidemark/http'
-import { db } from '$lib/db'
+import { db } from '#lib/db.ts'
 
 const open = tokenExchange(db)
 
