@@ -125,7 +125,7 @@ describe('Drizzle 1.0', () => {
 })
 
 test("Prisma's $disconnect() leaves the connections open, and db.close() lets a script end", async () => {
-  await project.run('tsc', ['prisma-script.ts', '--outDir', 'script', '--module', 'nodenext', '--noCheck'])
+  await project.run('tsc', ['prisma-script.ts', '--ignoreConfig', '--outDir', 'script', '--module', 'nodenext', '--noCheck'])
 
   expect(await project.run(process.execPath, ['script/prisma-script.js'], env)).toContain('open after $disconnect(): true')
 })
