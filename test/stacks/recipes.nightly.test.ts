@@ -19,14 +19,14 @@ const ADAPTERS: readonly Stack[] = [
   ['Knex 2.5', 'knex-2'],
   ['Knex 3.1', 'knex-3.1'],
   ['Knex 3.3', 'knex-3.3'],
-  ['Lucid 21', 'lucid'],
+  ['Lucid 22', 'lucid'],
   ['Sequelize 6', 'sequelize'],
   ['TypeORM 0.3', 'typeorm-0.3'],
   ['TypeORM 1', 'typeorm-1'],
 ]
 const RECIPES: readonly Stack[] = [
   ['Drizzle', 'drizzle'],
-  ['Drizzle on Bun 1.3', 'drizzle', 'bun'],
+  ['Drizzle on Bun 1.5', 'drizzle', 'bun'],
   ['Drizzle on Deno 2', 'drizzle', 'deno'],
   ['Knex 3.3, copied recipe', 'knex-copied'],
   ['Knex 3.3, connectionPool', 'knex-connection-pool'],
