@@ -36,12 +36,15 @@ export async function startTracer(tracer: Environment['tracer'], manifest: strin
 }
 
 function startOpenTelemetry(load: NodeJS.Require): Traced {
-  const { NodeTracerProvider } = load('@opentelemetry/sdk-trace-node')
+  const { context, trace } = load('@opentelemetry/api')
+  const { AsyncLocalStorageContextManager } = load('@opentelemetry/context-async-hooks')
+  const { TracerProvider } = load('@opentelemetry/sdk-trace')
   const { PgInstrumentation } = load('@opentelemetry/instrumentation-pg')
   const { MySQL2Instrumentation } = load('@opentelemetry/instrumentation-mysql2')
 
-  const provider = new NodeTracerProvider()
-  provider.register()
+  const provider = new TracerProvider()
+  trace.setGlobalTracerProvider(provider)
+  context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable())
   for (const Instrumentation of [PgInstrumentation, MySQL2Instrumentation]) {
     new Instrumentation({ addSqlCommenterCommentToQueries: true }).setTracerProvider(provider)
   }
