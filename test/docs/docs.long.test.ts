@@ -70,7 +70,7 @@ test("the README's application needs no secret and no cookies to show a photo th
   child.stderr.on('data', chunk => (log += chunk))
   onTestFinished(() => void child.kill())
   const photos = async (method = 'GET') => (await fetch(`http://127.0.0.1:${PORT}/`, { method })).json()
-  await expect.poll(photos, { timeout: 30_000 }).toEqual([])
+  await expect.poll(() => photos(), { timeout: 30_000 }).toEqual([])
 
   // Like curl, fetch follows the redirect and keeps no cookies.
   await cluster.pause('replica-1')

@@ -37,7 +37,7 @@ const UNFIT_PEERS = ['pg@8.11.6', 'prom-client@12.0.0']
 /** What goes with the oldest peers. */
 const OLD_TOOLS = ['typescript@5.9.3', '@hono/node-server@1.8.0']
 /** What bundles `bundled.mjs`. */
-const BUNDLERS = ['esbuild@0.28.2', 'webpack@5.113.0']
+const BUNDLERS = ['esbuild@0.28.2', 'webpack@5.114.6']
 const QUIETLY = ['--no-audit', '--no-fund', '--prefer-offline']
 
 const { version, exports, bin, peerDependencies } = readJson(join(PROJECT, 'package.json'))
