@@ -85,6 +85,20 @@ describe('its local settings travel', () => {
     expect((await client.query('select title from notes')).rowCount).toBe(2)
   })
 
+  test('as two arrays, which the application may change afterwards', async () => {
+    const text = 'select set_config(key, value, true) from unnest($1::text[], $2::text[]) as settings(key, value)'
+    const values = [
+      ['role', 'app.tenant'],
+      ['member', 'a'],
+    ]
+    const { client, notes } = await begun([{ text, values }])
+    values[1]![1] = 'b'
+
+    await client.query('select volatile()')
+
+    expect(await notes()).toEqual(ON_PRIMARY)
+  })
+
   test('by their values: no expression runs again', async () => {
     let calls = 0
     const computed = { text: "select set_config('app.calls', $1, true)", values: [{ toPostgres: () => String(++calls) }] }

@@ -442,6 +442,17 @@ describe('a transaction', () => {
         SYNC,
       ],
     ],
+    [
+      'arrays',
+      [
+        ...extended(
+          'select set_config(key, value, true) from unnest($1::text[], $2::text[]) as settings(key, value)',
+          '{role,app.tenant}',
+          '{app,bob}',
+        ),
+        SYNC,
+      ],
+    ],
   ])('takes its local settings along, made by %s, and they end with it', async (_, messages) => {
     const client = await connect()
     const inTransaction = async () => {

@@ -15,6 +15,10 @@ const SETTINGS = {
     text: 'SELECT set_config(el->>0, el->>1, true) FROM json_array_elements($1::json) el',
     values: ['[["app.name", "ann"]]'],
   },
+  "PostGraphile's arrays": {
+    text: 'select set_config(key, value, true) from unnest($1::text[], $2::text[]) as settings(key, value)',
+    values: [['app.name'], ['ann']],
+  },
 }
 
 let cluster: Cluster

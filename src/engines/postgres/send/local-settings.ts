@@ -17,7 +17,7 @@ export function effectOf(sent: Statement): Effect {
   const { kind, targets, declaresCursor, onlySetsLocally, sets, hint } = classified.statement
   // The replica refuses a write, as the primary would.
   if (kind === 'end' || targets.length > 0) return 'none'
-  if (kind === 'begin' || (onlySetsLocally && valuesOf(sent).every(isPrimitive))) return 'repeatable'
+  if (kind === 'begin' || (onlySetsLocally && valuesOf(sent).flat().every(isPrimitive))) return 'repeatable'
   if (kind === 'session') return declaresCursor ? 'pins' : classified.state === 'none' ? 'repeatable' : 'needs-primary'
   if (classified.isPending) return 'needs-primary'
 

@@ -68,7 +68,7 @@ export interface Statement {
   readonly sets: readonly SettingChange[]
   /**
    * Whether the text does nothing but make settings for its transaction: by SET LOCAL, or by a SELECT of
-   * `set_config(…, true)` with constants, parameters, casts, and elements of a JSON array.
+   * `set_config(…, true)` with constants, parameters, casts, and elements of an array.
    */
   readonly onlySetsLocally: boolean
   /** Whether the text's only purpose is state that a reset removes. Default false. */

@@ -26,6 +26,7 @@ test.each([
   "set local a.b = 'c'",
   "set local role a; select set_config('a.b', $1::text, true), set_config($2, '1', TRUE) as b",
   'select set_config(el->>0, el->>1, true) from json_array_elements($1::json) el',
+  'select set_config(key, value, true) from unnest($1::text[], $2::text[]) as settings(key, value)',
 ])('only sets locally: %s', text => {
   expect(analyse(text).onlySetsLocally).toBe(true)
 })
@@ -44,6 +45,9 @@ test.each([
   "select set_config('a.b', (select name from users), true)",
   "select set_config('a.b', name, true) from users",
   "select set_config('a.b', '', true) where f()",
+  "select set_config('a.b', name, true) from unnest(f()) name",
+  "select set_config('a.b', name, true) from unnest(array(select name from users)) name",
+  "select set_config('a.b', name, true) from unnest($1::checked[]) name",
   "select other.set_config('a.b', '', true)",
 ])('does more than set locally: %s', text => {
   expect(analyse(text).onlySetsLocally).toBe(false)

@@ -160,10 +160,10 @@ function selectsOnly(statement: Fields, isAllowed: (value: unknown) => boolean):
   return values.length > 0 && values.every(isAllowed) && list(select.fromClause).every(isElements)
 }
 
-/** `json_array_elements($1::json)` in FROM. */
+/** `json_array_elements($1::json)` or `unnest($1::text[], $2::text[])` in FROM. */
 function isElements(from: unknown): boolean {
   const [only, ...others] = list(nodeOf(from, 'RangeFunction')?.functions)
-  return others.length === 0 && isPlainCall(list(nodeOf(only, 'List')?.items)[0], /^jsonb?_array_elements$/)
+  return others.length === 0 && isPlainCall(list(nodeOf(only, 'List')?.items)[0], /^(jsonb?_array_elements|unnest)$/)
 }
 
 function isPlainCall(value: unknown, name: RegExp, isArgument = isPlainValue): boolean {
