@@ -1,7 +1,7 @@
 import { redirect } from '@sveltejs/kit'
 import { type Handle, sequence } from '@sveltejs/kit/hooks'
 import { tokenExchange } from 'tidemark/http'
-import { db } from '#lib/db.ts'
+import { db } from './lib/db.ts'
 
 const open = tokenExchange(db)
 

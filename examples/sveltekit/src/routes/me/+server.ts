@@ -1,5 +1,5 @@
 import type { RequestHandler } from '@sveltejs/kit'
-import { db } from '#lib/db.ts'
+import { db } from '../../lib/db.ts'
 
 export const GET: RequestHandler = async ({ locals }) => {
   const { rows } = await db.pool.query('select text from notes where name = $1', [locals.user])
