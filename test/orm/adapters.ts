@@ -93,7 +93,11 @@ async function withTypeorm({ engine, login, onConnection }: OrmConfig): Promise<
       return () => runner.commitTransaction().finally(() => runner.release())
     },
     close: async () => orm.isInitialized && orm.destroy(),
-    reopen: initialize,
+    reopen() {
+      // TypeORM 1.1.4 refuses a call while another one runs. Older releases that we support let it reach the driver.
+      Reflect.set(orm, 'isInitializing', false)
+      return initialize()
+    },
   }
 }
 
