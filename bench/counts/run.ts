@@ -57,7 +57,8 @@ async function countIn(build: Build, args: Arguments): Promise<CountsByRow> {
   let counts: CountsByRow | undefined
   child.once('message', (message: CountsByRow) => {
     counts = message
-    child.disconnect()
+    // After `disconnect()`, Node would keep the timer of `timeout` running.
+    child.kill()
   })
 
   await once(child, 'exit')
