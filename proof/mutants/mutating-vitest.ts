@@ -16,6 +16,8 @@ export interface Played {
 }
 
 const escaped = (text: string) => text.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&')
+/** Vitest puts ` > ` between the parts of a name, where a mutant has a space. */
+const patternOf = (name: string) => escaped(name).replaceAll(' ', ' (?:> )?')
 const isTimeOut = ({ message, cause }: TestError) =>
   /^(Test|Hook) timed out/.test(message) || /did not succeed in time/.test(cause?.message ?? '')
 const nameOf = (test: TestCase) => test.fullName.replaceAll(' > ', ' ')
@@ -32,6 +34,8 @@ export class MutatingVitest {
     const options = {
       config: false as const,
       watch: false,
+      // A module from the cache would lack the mutant, or have an earlier one.
+      fsModuleCache: false,
       reporters: [{}],
       silent: true,
       include: ['{src,test}/**/*.test.ts'],
@@ -51,7 +55,7 @@ export class MutatingVitest {
     for (const each of [this.#mutant, mutant]) if (each !== undefined) vitest.invalidateFile(resolve(each.file))
     this.#mutant = mutant
     this.#isLoaded = false
-    vitest.setGlobalTestNamePattern(new RegExp(`^(${tests.map(escaped).join('|')})$`))
+    vitest.setGlobalTestNamePattern(new RegExp(`^(${tests.map(patternOf).join('|')})$`))
     const { testModules } = await vitest.runTestSpecifications([vitest.getRootProject().createSpecification(resolve(file))])
     const module = testModules.find(({ moduleId }) => moduleId === resolve(file))!
     const states = new Map<string, State>()
