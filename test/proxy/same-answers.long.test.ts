@@ -2,12 +2,12 @@
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { openProxy, type ProxyOptions, type RunningProxy } from '../../src/proxy/open-proxy.js'
-import { query } from '../../src/proxy/wire/index.js'
+import { parse, query, SYNC } from '../../src/proxy/wire/index.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { portOf, until, withPort } from '../support/database.js'
 import { tcpProxy } from '../support/tcp-proxy.js'
 import { keepFlushing } from './flushing.js'
-import { RawClient } from './raw-client.js'
+import { describeStatement, RawClient, run } from './raw-client.js'
 
 const USERS = ['plain', 'greeted', 'moved', 'added', 'locked']
 const ON_LOGIN = 'CREATE EVENT TRIGGER on_login ON login EXECUTE FUNCTION on_login()'
@@ -188,6 +188,28 @@ describe("the proxy's own statements", () => {
     expect(await client.query('insert into orders values (1)')).toEqual(['E ERROR 42601', 'Z E'])
     expect(await client.query('insert into orders values (2)')).toEqual(['E ERROR 25P02', 'Z E'])
     expect(await client.query('commit')).toEqual(['C ROLLBACK', 'Z I'])
+    expect(await cluster.query('primary', 'table orders')).toEqual([])
+  })
+
+  test.each(['savepoint tidemark', 'rollback to tidemark'])('if "%s" fails, the client gets that error', async text => {
+    const relay = await tcpProxy(portOf(cluster.url('primary')))
+    const own = await start({ nodes: [withPort(cluster.url('primary'), relay.port), ...cluster.urls.slice(1)] })
+    onTestFinished(() => own.close().then(() => relay.close()))
+    const client = await RawClient.open(own.url)
+    await expect.poll(() => client.read(READ)).toBe('3 from the replica')
+
+    // Only the replica prepares this statement. The primary gets it behind a savepoint, before the first write.
+    await client.value('begin')
+    await client.value(READ)
+    client.send(parse('s', READ), describeStatement('s'), SYNC)
+    await client.until()
+    relay.onRequest = chunk => void (chunk.includes(text) && chunk.write('X', chunk.indexOf(text)))
+
+    expect(await client.query('insert into orders values (1)')).toEqual(['E ERROR 42601', 'Z E'])
+    expect(await client.query('insert into orders values (2)')).toEqual(['E ERROR 25P02', 'Z E'])
+    expect(await client.query('commit')).toEqual(['C ROLLBACK', 'Z I'])
+    client.send(...run('s'), SYNC)
+    expect((await client.until()).slice(-2)).toEqual(['C SELECT 1', 'Z I'])
     expect(await cluster.query('primary', 'table orders')).toEqual([])
   })
 

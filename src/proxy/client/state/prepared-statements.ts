@@ -145,23 +145,28 @@ export class PreparedStatements {
   }
 
   /**
-   * Gives the quiet primary the statements that only replicas have. Never rejects. A migration may have broken a statement,
-   * or may lock its table. That must not fail or delay the client's other statements, so its next use retries. In a
-   * transaction, each copy is rolled back to a savepoint, which undoes an error and keeps a prepared statement.
+   * Gives the quiet primary the statements that only replicas have. A migration may have broken a statement, or may lock
+   * its table. That must not fail or delay the client's other statements, so its next use retries. In a transaction, each
+   * copy is rolled back to a savepoint, which undoes an error and keeps a prepared statement.
+   *
+   * Rejects only if the savepoint's own statements fail, as by a cancel request. That aborts the transaction, so the client
+   * must see the error, and its request must not run.
    */
   async handOver(primary: ServerConnection): Promise<void> {
     const isInTransaction = primary.status !== STATUS.idle
-    const answers: Promise<unknown>[] = []
+    const copies: Promise<unknown>[] = []
+    const guards: Promise<unknown>[] = []
     for (const name of this.#away) {
       const prepared = this.#known.get(name)!
       const settings = { ...this.#readBy.get(prepared), lock_timeout: '1ms' }
-      if (isInTransaction) answers.push(primary.query('savepoint tidemark'))
-      answers.push(primary.perform([...copyOf(name, prepared, settings), WireStep.hidden(wire.SYNC)]))
-      if (isInTransaction) answers.push(primary.query('rollback to tidemark;release tidemark'))
+      if (isInTransaction) guards.push(primary.query('savepoint tidemark'))
+      copies.push(primary.perform([...copyOf(name, prepared, settings), WireStep.hidden(wire.SYNC)]))
+      if (isInTransaction) guards.push(primary.query('rollback to tidemark;release tidemark'))
     }
 
     this.#away.clear()
-    await Promise.allSettled(answers)
+    await Promise.allSettled([...copies, ...guards])
+    await Promise.all(guards)
   }
 
   /** Takes back what a replica has made of the request's statements, since the client does not get that answer. */
