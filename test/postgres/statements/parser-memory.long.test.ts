@@ -33,3 +33,14 @@ test.skipIf(process.platform !== 'linux')('the parser needs little memory, also 
   expect(failure).toContain('crashed')
   expect(peakMb).toBeLessThan(250)
 })
+
+const BURST_OF_CRASHES = `
+  await loadParser()
+  const failures = Array.from({ length: 100 }, (_, n) => parse('select ' + "','+".repeat(15_000) + n).failure)
+  await new Promise(resolve => setTimeout(resolve, 0))
+  const crashes = failures.filter(failure => failure === 'the parser crashed on it').length
+  console.log(JSON.stringify({ crashes, parsesAgain: 'statements' in parse('select 1') }))`
+
+test('a burst of texts crashes the parser only a few times, and it works again in the next turn', async () => {
+  expect(await runWithParser(BURST_OF_CRASHES)).toEqual({ crashes: 5, parsesAgain: true })
+})

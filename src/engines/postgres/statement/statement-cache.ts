@@ -8,7 +8,7 @@ import { tableScopes } from './catalog/table-scopes.js'
 import { onlyReads, refusal, type StandbyVerdict, standbyVerdict, writesElsewhere } from './catalog/verdict.js'
 import { analyse, unknownStatement } from './text/analyse.js'
 import { MAX_SHORTENED, shortened, skimmed } from './text/long-text.js'
-import { CRASHED, requireParser } from './text/parser.js'
+import { CRASHED, isParserUsable, PAUSED, requireParser } from './text/parser.js'
 import type { SessionUse } from './text/session-use.js'
 import { holdsForAllValues, shapeOf } from './text/shape.js'
 import type { Statement } from './text/statement.js'
@@ -161,9 +161,11 @@ export class StatementCache {
     maxSize: 4 * MAX_SHORTENED,
     sizeCalculation: (_, text) => text.length,
   })
+  /** Never cached, because the text may be parsed a moment later. */
+  readonly #notNow = new ClassifiedStatement(unknownStatement(PAUSED))
   /** The most recently used of `#entries`. A statement is looked up several times on its way. */
   #lastText: string | undefined
-  #last!: ClassifiedStatement
+  #last = this.#notNow
 
   constructor(options: StatementCacheOptions = {}) {
     requireParser()
@@ -190,6 +192,7 @@ export class StatementCache {
 
     let classified = this.#entries.get(text)
     if (classified === undefined) {
+      if (!isParserUsable()) return this.#notNow
       if (text.length > this.#maxCharacters) return this.#long.get(text) ?? this.#addLong(text)
 
       classified = this.#byShape(text) ?? this.#classified(text, analyse(text))

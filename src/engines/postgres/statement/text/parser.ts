@@ -5,6 +5,7 @@
  */
 import { describeError } from '../../../../core/support/describe-error.js'
 import { ConfigurationError } from '../../../../core/support/errors.js'
+import { setTimeout } from '../../../../core/support/timers.js'
 import { loadModule, parseSync, SqlError, scanSync } from './libpg-query.js'
 
 /** A node of the parse tree, or the fields of one. Keys that begin with a capital letter are node types. */
@@ -41,19 +42,27 @@ export function requireParser(): void {
  * Limits that keep deeply nested SQL from crashing the parser. A text with at most SAFE_CHARACTERS is safe. A longer
  * one is parsed only if it looks free of deep nesting (`isShallow`).
  *
- * A crash is a stack overflow inside the WebAssembly module. The library then starts a new instance, which blocks the process
- * for some milliseconds.
+ * A crash is a stack overflow inside the WebAssembly module. The library then starts a new instance. That blocks the process
+ * for about 20 ms, and the old instance's memory is freed only in a later turn of the event loop. So after CRASHES_PER_TURN,
+ * nothing is parsed until that turn.
  *
  * The shortest text that overflows the stack has 15 kB (`1+1+1+…`).
  */
 const SAFE_CHARACTERS = 8 * 1024
 const SAFE_DEPTH = 500
+const CRASHES_PER_TURN = 5
 /** The library's message for a stack overflow. */
 const STACK_OVERFLOW = 'stack depth limit exceeded'
+
+let crashes = 0
+
+/** Whether a text can be parsed now. */
+export const isParserUsable = (): boolean => crashes < CRASHES_PER_TURN
 
 /** Parses an SQL text. Returns its statements, or the reason why it could not be parsed. Never throws. */
 export function parse(text: string): { readonly statements: readonly Fields[] } | { readonly failure: string } {
   if (text === '') return { statements: [] }
+  if (!isParserUsable()) return { failure: PAUSED }
   // The module stops at the first NUL, so it would judge only a part of the text.
   if (text.includes('\0')) return { failure: 'it contains a NUL character' }
   if (!isShallow(text)) return { failure: TOO_DEEP }
@@ -118,11 +127,15 @@ function scan(text: string) {
 
 function failureOf(error: unknown): string {
   if (!(error instanceof SqlError)) return 'the parser failed on it'
-  return error.message === STACK_OVERFLOW ? CRASHED : `it does not parse: ${error.message}`
+  if (error.message !== STACK_OVERFLOW) return `it does not parse: ${error.message}`
+
+  if (crashes++ === 0) setTimeout(() => (crashes = 0), 0)
+  return CRASHED
 }
 
 /** The `reason` in the `Statement` of a text that has crashed the parser. */
 export const CRASHED = 'the parser crashed on it'
+export const PAUSED = 'the parser has just crashed several times'
 const TOO_DEEP = 'it may be nested too deeply to be parsed'
 
 /** The parser makes a flat list of the parts between these words, as it does with commas. */
