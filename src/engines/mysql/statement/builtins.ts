@@ -63,6 +63,12 @@ export const READS_STATE = words(`
   release_lock row_count uuid_short
 `)
 
+/** Built-in functions that read the current time. Some are key words, and need no brackets. */
+export const READS_CLOCK = words(`
+  curdate current_date current_time current_timestamp curtime localtime localtimestamp now sysdate unix_timestamp utc_date
+  utc_time utc_timestamp
+`)
+
 /** Functions and variables that show what the statement before them has done. */
 export const LOOKS_BACK = words(`
   found_rows row_count @@warning_count @@error_count @@session.warning_count @@session.error_count

@@ -202,3 +202,12 @@ test.each([
 
   expect(writesByText ? 'refuses' : suitsReadPool ? onReplica : 'moves').toBe(expected)
 })
+
+test.each([
+  ['select * from logins where expires_at > NOW()', true],
+  ['select current_date', true],
+  ['select is_valid(1)', true],
+  ["select * from logins where note = 'now()'", false],
+])('%s may read the clock: %s', (text, usesClock) => {
+  expect(classify(text).usesClock).toBe(usesClock)
+})

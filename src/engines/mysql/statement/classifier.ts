@@ -2,7 +2,7 @@
 import { LRUCache } from 'lru-cache'
 import { skim } from '../../sql/statement/skim.js'
 import { analyse, unknownStatement } from './analyse.js'
-import { ONLY_ON } from './builtins.js'
+import { ONLY_ON, READS_CLOCK } from './builtins.js'
 import { shapeOf } from './shape.js'
 import type { Statement, StateUse } from './statement.js'
 
@@ -16,6 +16,8 @@ export interface Classified {
   readonly onlyReads: boolean
   /** Whether it counts as a read only because the application says so. On the primary, it could write. */
   readonly forced: boolean
+  /** See `SqlClassified`. */
+  readonly usesClock: boolean
   /** Whether it may read a table that replicas lack rows of. Default false. */
   readonly isUnreplicated?: boolean
   /** See `OrderFacts`. The text does not show whether an unreplicated table is the only one that it reads. */
@@ -112,5 +114,7 @@ function classified(statement: Statement): Classified {
   const { kind, replica, hint, state, mayWrite } = statement
   const standby = hint === undefined ? replica : hint === 'replica' && (kind === 'read' || kind === 'unknown')
   const showsReplicatedRows = replica || statement.callsCode
-  return { statement, standby, state, showsReplicatedRows, onlyReads: kind === 'read' && !mayWrite, forced: standby && !replica }
+  const usesClock = statement.callsCode || (statement.words?.some(word => READS_CLOCK.has(word)) ?? true)
+  const onlyReads = kind === 'read' && !mayWrite
+  return { statement, standby, state, showsReplicatedRows, usesClock, onlyReads, forced: standby && !replica }
 }

@@ -6,6 +6,7 @@ import type { SearchPath, SessionUse, Statement, StateUse } from './index.js'
 export interface Classified extends SqlClassified, SessionUse {
   readonly statement: Statement
   readonly state: StateUse
+  readonly usesClock: boolean
   /** Whether it names a table that standbys have, or runs code that may read one. Default false. */
   readonly showsReplicatedRows?: boolean
   /**

@@ -206,3 +206,10 @@ test.each([
 ])('depends on its transaction: %s', async (depends, texts) => {
   for (const text of texts) expect((await useOf(text)).dependsOnTransaction, text).toBe(depends)
 })
+
+test.each([
+  [false, ['table docs', 'table names', 'select tenant()', "select set_config('a.b', '', true)"]],
+  [true, ['table recent', 'select current_date', "select 'today'::date", 'select clock_timestamp()', 'table unheard_of']],
+])('uses the clock: %s', async (usesClock, texts) => {
+  for (const text of texts) expect((await useOf(text)).usesClock, text).toBe(usesClock)
+})

@@ -16,7 +16,7 @@ import {
   leavesMore,
   NO_USE,
   type SessionUse,
-  USES_TIME,
+  USES_START_TIME,
 } from '../text/session-use.js'
 import type { Statement } from '../text/statement.js'
 import type { Catalog } from './catalog.js'
@@ -36,7 +36,7 @@ export function reachedUse(statement: Statement, catalog: Catalog, mayLock: bool
   const walk = new Walk(catalog, mayLock)
   walk.addNames(statement)
   // The catalog does not report the most frequent defaults, and `now()` is one of them.
-  return joined(joined(ownUse, targets.length > 0 ? USES_TIME : NO_USE), walk.finish())
+  return joined(joined(ownUse, targets.length > 0 ? USES_START_TIME : NO_USE), walk.finish())
 }
 
 /**

@@ -2,7 +2,7 @@
  * Finds out from the tokens of an SQL or PL/pgSQL function what it does with its session, and which objects it names.
  * A word that is found by accident makes the answer worse, never better.
  */
-import { STATEFUL } from '../text/builtins.js'
+import { useOfFunction, useOfString } from '../text/dependencies.js'
 import {
   ANY_USE,
   changing,
@@ -10,13 +10,9 @@ import {
   LEAVES_ANYTHING,
   LEAVES_CURSOR,
   NO_USE,
-  OF_TRANSACTION,
   reading,
   type SessionUse,
-  sequenceUseOf,
   settingName,
-  TIME_LITERAL,
-  USES_TIME,
 } from '../text/session-use.js'
 import { leavesCursor } from './leaves-cursor.js'
 import { isOperator, nameOf } from './token-names.js'
@@ -77,7 +73,7 @@ function openedCursors(words: readonly string[]): Set<string> {
 function useOfConstant(token: string): SessionUse {
   // An identifier that is written with character codes may be any name.
   if (/^u&"/i.test(token)) return ANY_USE
-  return TIME_LITERAL.test(token.replace(/^(e|\$\w*\$)/i, '')) ? USES_TIME : NO_USE
+  return useOfString(token.replace(/^(e|\$\w*\$)/i, ''))
 }
 
 function useOfKeyWord(words: readonly string[], at: number): SessionUse {
@@ -94,9 +90,9 @@ function useOfKeyWord(words: readonly string[], at: number): SessionUse {
 function useOfName(name: string, tokens: readonly string[], at: number): SessionUse {
   if (name === 'current_setting') return reading(firstArgument(tokens, at))
   if (name === 'set_config') return changing(firstArgument(tokens, at))
-  if (STATEFUL.has(name) || name.startsWith('pg_temp')) return LEAVES_ANYTHING
+  if (name.startsWith('pg_temp')) return LEAVES_ANYTHING
   // `age` is a common name for a column.
-  return OF_TRANSACTION.test(name) && (name !== 'age' || tokens[at + 1] === '(') ? USES_TIME : sequenceUseOf(name)
+  return name === 'age' && tokens[at + 1] !== '(' ? NO_USE : useOfFunction(name)
 }
 
 /** The name of a setting, if the function at `at` is called with a plain string as its first argument. */

@@ -1,4 +1,4 @@
-/** Which settings a statement reads, and what it leaves in its session. */
+/** What a statement depends on besides replicated rows, and what it leaves in its session. */
 
 /** What a statement does with the values that a session keeps for `lastval()` and `currval()`. */
 export interface SequenceUse {
@@ -26,12 +26,15 @@ export interface SessionUse extends SequenceUse {
   readonly leaves: 'nothing' | 'settings' | 'anything'
   /** Whether it may use the time at which its transaction began, as `now()` does, or may make a setting. */
   readonly dependsOnTransaction: boolean
+  /** Whether it may read the current time. */
+  readonly usesClock: boolean
 }
 
 export const NO_USE: SessionUse = Object.freeze({
   readsSettings: [],
   leaves: 'nothing',
   dependsOnTransaction: false,
+  usesClock: false,
   readsSequences: false,
   advancesSequences: false,
 })
@@ -39,22 +42,19 @@ export const ANY_USE: SessionUse = Object.freeze({
   readsSettings: 'any',
   leaves: 'anything',
   dependsOnTransaction: true,
+  usesClock: true,
   readsSequences: true,
   advancesSequences: true,
 })
-export const USES_TIME: SessionUse = Object.freeze({ ...NO_USE, dependsOnTransaction: true })
-export const LEAVES_SETTINGS: SessionUse = Object.freeze({ ...USES_TIME, leaves: 'settings' })
+export const OF_TRANSACTION: SessionUse = Object.freeze({ ...NO_USE, dependsOnTransaction: true })
+export const USES_CLOCK: SessionUse = Object.freeze({ ...NO_USE, usesClock: true })
+export const USES_START_TIME: SessionUse = Object.freeze({ ...OF_TRANSACTION, usesClock: true })
+export const LEAVES_SETTINGS: SessionUse = Object.freeze({ ...OF_TRANSACTION, leaves: 'settings' })
 /** A function's open cursor ties its transaction to one server, as a function's local setting does. */
 export const LEAVES_CURSOR = LEAVES_SETTINGS
 export const LEAVES_ANYTHING: SessionUse = Object.freeze({ ...NO_USE, leaves: 'anything' })
 export const ADVANCES_SEQUENCES: SessionUse = Object.freeze({ ...NO_USE, advancesSequences: true })
-const READS_SEQUENCES: SessionUse = Object.freeze({ ...NO_USE, readsSequences: true })
-
-/** What a call of the function `name` does with sequences. */
-export function sequenceUseOf(name: string): SessionUse {
-  if (name === 'lastval' || name === 'currval') return READS_SEQUENCES
-  return name === 'nextval' || name === 'setval' ? ADVANCES_SEQUENCES : NO_USE
-}
+export const READS_SEQUENCES: SessionUse = Object.freeze({ ...NO_USE, readsSequences: true })
 
 /** `name` is `undefined` if it is computed. */
 export const reading = (name: string | undefined): SessionUse => ({
@@ -89,14 +89,8 @@ export function joined(one: SessionUse, other: SessionUse): SessionUse {
     readsSettings: names === undefined || names.size > MAX_NAMES ? 'any' : [...names].sort(),
     leaves: leavesMore(one, other) ? one.leaves : other.leaves,
     dependsOnTransaction: one.dependsOnTransaction || other.dependsOnTransaction,
+    usesClock: one.usesClock || other.usesClock,
     readsSequences: one.readsSequences || other.readsSequences,
     advancesSequences: one.advancesSequences || other.advancesSequences,
   }
 }
-
-/** As a date or a time, such a string depends on the start of the transaction. */
-export const TIME_LITERAL = /^\W*(?:now|today|tomorrow|yesterday)\b/i
-
-/** Built-in functions and key words whose value depends on the transaction. */
-export const OF_TRANSACTION =
-  /^(now|age|transaction_timestamp|current_(date|time|timestamp)|localtime(stamp)?|txid_current\w*|pg_current_xact_id\w*)$/

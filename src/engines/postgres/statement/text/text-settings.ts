@@ -1,5 +1,6 @@
 /** Finds the settings that a parsed SQL text reads and changes by itself, without the code that it reaches. */
 import { STATEFUL } from './builtins.js'
+import { useOfFunction, useOfString } from './dependencies.js'
 import type { Fields } from './parser.js'
 import {
   changing,
@@ -9,10 +10,8 @@ import {
   OF_TRANSACTION,
   reading,
   type SessionUse,
-  sequenceUseOf,
   settingName,
-  TIME_LITERAL,
-  USES_TIME,
+  USES_START_TIME,
 } from './session-use.js'
 import type { SettingChange } from './statement.js'
 import { argumentsOf, builtInName, constant, isFields, list, nodeOf, strings, text } from './tree.js'
@@ -35,31 +34,30 @@ export class TextSettings {
     if (shown !== undefined) this.#add(reading(shown.name === 'all' ? undefined : settingName(text(shown.name))))
     const set = nodeOf(statement, 'VariableSetStmt')
     if (set === undefined) return
-    this.#add(USES_TIME)
+    this.#add(OF_TRANSACTION)
     for (const change of changesBy(set)) this.#noteChange(change, 0, !change.isLocal)
   }
 
   noteNode(node: Fields): void {
     if (node.funcname !== undefined) this.#noteCall(node)
-    if (TIME_LITERAL.test(text(constant(node, 'sval')))) this.#add(USES_TIME)
-    if (typeof node.op === 'string' && /^SVFOP_.*(DATE|TIME)/.test(node.op)) this.#add(USES_TIME)
+    this.#add(useOfString(text(constant(node, 'sval'))))
+    if (typeof node.op === 'string' && /^SVFOP_.*(DATE|TIME)/.test(node.op)) this.#add(USES_START_TIME)
   }
 
   /** `(value).name` may call the function `name`. */
   noteField(name: string): void {
     if (name === 'current_setting') this.#add(reading(undefined))
-    if (STATEFUL.has(name)) this.#add(LEAVES_ANYTHING)
-    this.#add(sequenceUseOf(name))
+    this.#add(useOfFunction(name))
   }
 
   #noteCall(call: Fields): void {
     const name = builtInName(call.funcname)
     const [setting, , isLocal] = argumentsOf(call.args, ['setting_name', 'new_value', 'is_local'])
     if (name === 'current_setting') this.#add(reading(constantName(setting)))
-    if (OF_TRANSACTION.test(name)) this.#add(USES_TIME)
-    this.#add(sequenceUseOf(name))
     // It only takes locks away. Pools send it when they take a connection back.
-    if (STATEFUL.has(strings(call.funcname).at(-1) ?? '') && name !== 'pg_advisory_unlock_all') this.#add(LEAVES_ANYTHING)
+    if (name === 'pg_advisory_unlock_all') return
+    // Some of these belong to extensions, which can be installed in any schema.
+    this.#add(STATEFUL.has(strings(call.funcname).at(-1) ?? '') ? LEAVES_ANYTHING : useOfFunction(name))
     if (name !== 'set_config') return
     const parameter = nodeOf(uncast(setting), 'ParamRef')?.number
     const change = { name: constantName(setting), isLocal: isTrue(isLocal), ...(typeof parameter === 'number' && { parameter }) }
@@ -70,7 +68,7 @@ export class TextSettings {
     // The tree is not walked in the order of the text.
     const later = this.#sets.findIndex((each, index) => index >= this.#earlier && each.at > at)
     this.#sets.splice(later < 0 ? this.#sets.length : later, 0, { change, at })
-    this.#add(counts || change.name === 'seed' ? changing(change.name) : USES_TIME)
+    this.#add(counts || change.name === 'seed' ? changing(change.name) : OF_TRANSACTION)
   }
 
   #add(use: SessionUse): void {
