@@ -113,7 +113,7 @@ function skimmed(text: string, statement: Statement): Statement {
 function classified(statement: Statement): Classified {
   const { kind, replica, hint, state, mayWrite } = statement
   const standby = hint === undefined ? replica : hint === 'replica' && (kind === 'read' || kind === 'unknown')
-  const showsReplicatedRows = replica || statement.callsCode
+  const showsReplicatedRows = replica || statement.callsCode || statement.searchesText === true
   const usesClock = statement.callsCode || (statement.words?.some(word => READS_CLOCK.has(word)) ?? true)
   const onlyReads = kind === 'read' && !mayWrite
   return { statement, standby, state, showsReplicatedRows, usesClock, onlyReads, forced: standby && !replica }

@@ -38,6 +38,8 @@ export interface Statement {
   readonly suitsReadPool?: boolean | undefined
   /** Whether the text asks a server how far its replication is, as SHOW REPLICA STATUS does. Default false. */
   readonly showsReplication?: boolean | undefined
+  /** Whether the text has MATCH. Each server builds its full-text indexes with stopwords that it does not report. Default false. */
+  readonly searchesText?: boolean | undefined
   readonly state: StateUse
   /** Whether the text itself shows that it leaves state. With a stored function, for example, that is only possible. */
   readonly leavesState: boolean
