@@ -9,7 +9,7 @@ const primary = process.env.A_VARIABLE_THAT_IS_NOT_SET
 
 test.each([
   ['PostgreSQL', () => postgres({ guarantee: 'read-your-writes', primary, secret: SECRET })],
-  ['a region', () => postgres({ region: 'eu', regions: { eu: { primary } }, secret: SECRET })],
+  ['a region', () => postgres({ guarantee: 'read-your-writes', region: 'eu', regions: { eu: { primary } }, secret: SECRET })],
   ['MySQL', () => mysql({ guarantee: 'read-your-writes', primary, secret: SECRET })],
   ['the proxy', () => startProxy({ primary })],
 ])('the primary of %s is refused if its environment variable is not set', async (_, open) => {

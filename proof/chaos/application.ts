@@ -61,7 +61,7 @@ export async function startApplication(config: ApplicationConfig): Promise<() =>
     nodes: config.nodes,
     ...(config.authority && { authority: config.authority }),
     secret: config.secret,
-    ...(config.preset && { preset: config.preset }),
+    ...(config.preset && { guarantee: 'read-your-writes', preset: config.preset }),
     lostWrites: config.lostWrites,
     failoverWaitMs: config.failoverWaitMs,
     commitWaitMs: COMMIT_WAIT_MS,

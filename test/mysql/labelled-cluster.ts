@@ -18,6 +18,7 @@ export function useLabelledCluster(flavor: MysqlFlavor, schema: readonly string[
     async open(config: Partial<TidemarkConfig> = {}): Promise<Tidemark> {
       const db = await tidemark({
         nodes: ['primary', REPLICA].map(name => ({ name, url: kit.cluster.url(name) })),
+        guarantee: 'read-your-writes',
         secret: 'a secret of the tests, long enough',
         ladder: [replica({ maxLagMs: 600_000 }), primary()],
         pollTimeoutMs: 20_000,

@@ -32,6 +32,7 @@ export async function open(cluster: Cluster, config: TidemarkConfig = {}, user?:
   const db = await tidemark({
     primary: first!,
     replicas: others,
+    guarantee: 'read-your-writes',
     secret: SECRET,
     ladder: [replica({ maxLagMs: 600_000 }), primary()],
     pollIntervalMs: 50,

@@ -408,11 +408,12 @@ describeEachFlavor('the pool', flavor => {
     })
 
     test('under latest, a read of its old snapshot does not wait for the replica', async () => {
-      const db = await kit.open({ guarantee: 'latest', ladder: [replica(), wait({ budgetMs: 20_000 }), primary()] })
+      const db = await kit.open({ guarantee: 'latest' })
+      const session = db.session(undefined, { ladder: [replica(), wait({ budgetMs: 20_000 }), primary()] })
       let connection!: PromiseConnection
       const begin = async () => {
         connection?.release()
-        connection = await db.pool.promise().getConnection()
+        connection = await session.pool.promise().getConnection()
         await connection.query('START TRANSACTION READ ONLY')
         return one(connection, WHERE)
       }

@@ -9,6 +9,7 @@ import { startPgBouncer } from '../support/pgbouncer.js'
 import { tcpProxy } from '../support/tcp-proxy.js'
 import { DRIVERS } from './table/drivers.js'
 import { type Cell, describeRule, type Exception, REPLICA, type Servers, Table, withoutReplicaReads } from './table/index.js'
+import { allowReplica } from './table/paths.js'
 
 /** Without TLS, mysql2 refuses the first login with a password. */
 const loginOn = ({ engine }: Servers) => ({ username: 'app', password: engine === 'mysql' ? '' : 'app' })
@@ -139,6 +140,7 @@ describeRule("a replica's failure never reaches the application", options, serve
     // Cells share their application's pool, so each holds one of its connections until all have one.
     const holdConnection = async (cell: Cell, untilAllHold: () => Promise<unknown>) => {
       const client = await DRIVERS[servers.engine].checkOut(cell.application.db.pool)
+      await allowReplica(client, DRIVERS[servers.engine], cell.mode)
       await client.query('START TRANSACTION READ ONLY')
       const isOnReplica = cell.nodeOf(await client.query(WHERE)) === REPLICA
       if (isOnReplica) await untilAllHold()
@@ -410,6 +412,7 @@ function streamInTransaction(cell: Cell, sql: string, { engine }: Servers) {
   return cell.request(async () => {
     const client = await DRIVERS[engine].checkOut(cell.application.db.pool)
     try {
+      await allowReplica(client, DRIVERS[engine], cell.mode)
       await client.query('START TRANSACTION READ ONLY')
       return await client.stream(sql)
     } finally {

@@ -98,16 +98,29 @@ describeRule('with default options, a read-only transaction may need the primary
     expect(await transact(db.pool, [plain], needsPrimary)).toBe('primary')
   })
 
+  test('writing the default out changes nothing', async () => {
+    const latest = { guarantee: 'latest' } as const
+    const [{ db }, { db: named }] = [await open(), await open({ ...latest, preset: 'fastest' })]
+    const ways: ((begin: readonly string[]) => Promise<string | undefined>)[] = [
+      begin => transact(named.pool, begin, needsPrimary),
+      begin => db.withOptions(latest, () => transact(db.pool, begin, needsPrimary)),
+      begin => db.session(undefined, latest).run(() => transact(db.pool, begin, needsPrimary)),
+    ]
+
+    for (const way of ways) {
+      await untilOnReplica(() => way(movable))
+      expect(await way(snapshot[0])).toBe('primary')
+    }
+  })
+
   test('an application that asks for replicas keeps them', async () => {
-    const [{ db }, { db: named }] = [await open(), await open({ guarantee: 'latest' })]
+    const { db } = await open()
 
     for (const begin of snapshot) {
       const hinted = begin.map(sql => (/^(BEGIN|START)/.test(sql) ? `/* tidemark: replica */ ${sql}` : sql))
-      await untilOnReplica(() => transact(named.pool, begin))
       await untilOnReplica(() => transact(db.replica.pool, begin))
       await untilOnReplica(() => transact(db.eventual.pool, begin))
-      await untilOnReplica(() => db.withOptions({ guarantee: 'latest' }, () => transact(db.pool, begin)))
-      await untilOnReplica(() => db.session(undefined, { guarantee: 'latest' }).run(() => transact(db.pool, begin)))
+      await untilOnReplica(() => db.session(undefined, { guarantee: 'read-your-writes' }).run(() => transact(db.pool, begin)))
       if (!begin.includes('BEGIN')) await untilOnReplica(() => transact(db.pool, hinted))
     }
   })

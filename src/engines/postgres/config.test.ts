@@ -100,7 +100,8 @@ test('a cache limit that no process could hold is refused', () => {
 describe('several regions', () => {
   const eu = { primary: 'postgres://app@eu-1/app', replicas: ['postgres://app@eu-2/app'] }
   const us = { primary: 'postgres://app@us-1/app' }
-  const withUs = (servers: object, options: object = {}) => nodeSpecs({ region: 'eu', regions: { eu, us: servers }, ...options })
+  const withUs = (servers: object, options: object = {}) =>
+    nodeSpecs({ guarantee: 'latest', region: 'eu', regions: { eu, us: servers }, ...options })
 
   test('each has servers of its own', () => {
     const shared = /regions.eu and regions.us both have the server eu-2:5432\/app/

@@ -85,7 +85,9 @@ describe('one variable may name several servers, or none', () => {
   test('none', () => {
     for (const replicas of [undefined, '', ' \n', [''], [undefined], [{ url: undefined, name: 'reader' }], [PRIMARY]]) {
       expect(namesOf({ primary: PRIMARY, replicas })).toEqual(['db-0:5432'])
-      expect(namesOf({ region: 'eu', regions: { eu: { primary: PRIMARY, replicas } } })).toEqual(['db-0:5432'])
+      expect(namesOf({ guarantee: 'latest', region: 'eu', regions: { eu: { primary: PRIMARY, replicas } } })).toEqual([
+        'db-0:5432',
+      ])
     }
   })
 

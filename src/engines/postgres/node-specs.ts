@@ -23,6 +23,9 @@ const OPTIONS: Kinds<TidemarkConfig> = {
   pool: object('an object of options for pg.Pool'),
 }
 
+const REGIONS_NEED_GUARANTEE =
+  "regions needs a guarantee, because the default, latest, sees only the commits that have reached this region. Set guarantee: 'read-your-writes' so that users see their writes in every region"
+
 /** Checks a configuration and lists its nodes, the declared primary first. Throws {@link ConfigurationError}. */
 export function nodeSpecs(config: TidemarkConfig, driver: Driver = requireDriver()): PostgresNodeSpec[] {
   refusePoolOptions(config)
@@ -31,6 +34,7 @@ export function nodeSpecs(config: TidemarkConfig, driver: Driver = requireDriver
   if (config.regions !== undefined) {
     const own = nodeSpecs(configOfRegion(config, config.region, driver), driver)
     refuseSharedServers(config, driver)
+    if (config.guarantee === undefined) throw new ConfigurationError(REGIONS_NEED_GUARANTEE)
     return own
   }
   checkDriver(driver.Client, 'this process')

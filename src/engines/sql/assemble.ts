@@ -5,7 +5,7 @@ import type { TokenCodec } from '../../core/token/codec.js'
 import type { SqlConfig } from './config.js'
 import { idleAfterMsFor } from './connections/idle-after.js'
 import type { CurrentScope } from './current-scope.js'
-import { usesDefaultGuarantee } from './default-guarantee.js'
+import { guaranteeOf } from './default-guarantee.js'
 import type { Core, DatabaseTypes, EngineHost, SqlDialect, StatementsOf } from './dialect.js'
 import { dryRunRemedies } from './dry-run-remedies.js'
 import { Opening } from './send/opening.js'
@@ -34,8 +34,8 @@ export function assemble<T extends DatabaseTypes>(
   dialect: SqlDialect<T>,
   { specs, host, current, codec }: AssemblyOptions<T>,
 ): Assembly<T> {
-  const hasDefaultGuarantee = usesDefaultGuarantee(given) && !dialect.hasRegions && !dialect.isRemoteRegion
-  const config = hasDefaultGuarantee ? { ...given, guarantee: 'latest' as const } : given
+  const config = { ...given, guarantee: guaranteeOf(given) }
+  const hasDefaultGuarantee = config.guarantee === 'latest'
   const engine = dialect.engine(host)
   const { idleAfterMs = idleAfterMsFor(Math.max(...specs.map(dialect.poolIdleMs))) } = config
   const database: Core<T> = new Database(engine, specs, { ...config, idleAfterMs }, dialect.isRemoteRegion, codec)

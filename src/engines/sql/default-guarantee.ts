@@ -1,30 +1,22 @@
 /**
- * A program that chooses no mode gets `latest`, the only guarantee that is right for every client and every writer.
- *
- * `preset`, `ladder` and `regions` choose sessions, because they describe how to serve a user whose write a replica lacks.
+ * A program that chooses no mode gets `latest`, the only guarantee that is right for every client and every writer. No other option
+ * chooses a guarantee, and writing `latest` out changes nothing.
  */
 import type { DatabaseConfig } from '../../core/database/database-config.js'
 import type { Guarantee } from '../../core/token/history.js'
 
-type ModeOptions = Pick<DatabaseConfig, 'guarantee' | 'preset' | 'ladder' | 'secret'> & {
-  readonly regions?: unknown
-  readonly store?: unknown
-}
+type ModeOptions = Pick<DatabaseConfig, 'guarantee' | 'secret'> & { readonly store?: unknown }
 
 const CHOICES =
-  "so the guarantee is latest: every read sees every commit, and the primary serves while the replicas lag. Set guarantee: 'read-your-writes' to use sessions, or guarantee: 'latest' if no process or route relies on tokens"
+  "so the guarantee is latest: every read sees every commit, and the primary serves while the replicas lag. Set guarantee: 'read-your-writes' to use sessions, or guarantee: 'latest' to keep this and hide this message"
 
-export function usesDefaultGuarantee({ guarantee, preset, ladder, regions }: ModeOptions): boolean {
-  return [guarantee, preset, ladder, regions].every(option => option === undefined)
+export function guaranteeOf({ guarantee = 'latest' }: ModeOptions): Guarantee {
+  return guarantee
 }
 
-export function guaranteeOf(config: ModeOptions): Guarantee {
-  return config.guarantee ?? (usesDefaultGuarantee(config) ? 'latest' : 'read-your-writes')
-}
-
-/** Whether the program has options that only sessions need. Other processes or routes may then rely on its tokens. */
+/** Whether the program names no guarantee, but has options that only sessions need. */
 export function suggestsSessions(config: ModeOptions): boolean {
-  return sessionOptionsOf(config).length > 0
+  return config.guarantee === undefined && sessionOptionsOf(config).length > 0
 }
 
 /** The line for the log of a program that has the default, but may have meant sessions. */

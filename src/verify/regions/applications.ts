@@ -44,6 +44,7 @@ export class Applications {
 
   async start(region: string): Promise<void> {
     const db = await tidemark({
+      guarantee: 'read-your-writes',
       waitForCatalog: true,
       region,
       regions: await this.#addresses(region),

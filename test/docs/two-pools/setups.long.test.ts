@@ -31,8 +31,7 @@ describeEachEngine(
 
       test('with the default guarantee, everybody sees an order', async () => {
         const changes = {
-          // The tests' own ladder would choose sessions.
-          "guarantee: 'read-your-writes',": 'ladder: undefined,',
+          "guarantee: 'read-your-writes',": '',
           'secret: process.env.TIDEMARK_SECRET,': '',
           'app.use(readYourWrites(db))': '',
         }

@@ -9,6 +9,7 @@ const { fastest } = await import(`${LIBRARY}/index.js`)
 const db = await tidemark({
   primary: PRIMARY,
   replicas: [REPLICA],
+  guarantee: 'read-your-writes',
   secret: 'a secret that the fleet shares',
   ladder: [fastest({ maxLagMs: 3_600_000 })],
   waitForCatalog: true,

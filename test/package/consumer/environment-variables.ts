@@ -6,7 +6,7 @@ import { startProxy } from 'tidemark/proxy'
 const { PRIMARY_URL: primary, REPLICA_URLS: replicas, TIDEMARK_SECRET: secret } = process.env
 
 await postgres({ primary, replicas, secret })
-await postgres({ region: 'eu', regions: { eu: { primary, replicas } }, secret })
+await postgres({ guarantee: 'read-your-writes', region: 'eu', regions: { eu: { primary, replicas } }, secret })
 await mysql({ primary, replicas, secret })
 await startProxy({ primary, replicas })
 

@@ -9,6 +9,7 @@ import { fastest, primary, replica, wait } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { SECRET, until } from '../../support/database.js'
 import { PATIENCE_MS } from '../../support/patience.js'
+import { whilePaused } from '../../support/replicas.js'
 
 let cluster: Cluster
 beforeAll(async () => {
@@ -65,16 +66,31 @@ test("a lone SET of the writer's value is refused by the read pool, whose hooks 
   await expect(db.replica.pool.query("SET TIME ZONE 'Europe/Oslo'")).rejects.toMatchObject({ code: 'TIDEMARK_CONFIGURATION' })
 })
 
-test.each<[string, Partial<TidemarkConfig>, string]>([
-  ['a preset', { preset: 'fastest' }, 'read-your-writes'],
-  ['a ladder', { ladder: [fastest()] }, 'read-your-writes'],
-  ['sessions', { guarantee: 'read-your-writes' }, 'read-your-writes'],
-  ['latest', { guarantee: 'latest' }, 'latest'],
-])('a program that names %s has chosen, so its secret is not logged', async (_name, config, guarantee) => {
-  const { db, log } = await open({ ...config, secret: SECRET })
+test.each<Partial<TidemarkConfig>>([{ preset: 'fastest' }, { ladder: [fastest()] }])('%o chooses no guarantee', async config => {
+  const { db } = await open(config)
+  await whilePaused(cluster, async () => {
+    await db.primary.pool.query('INSERT INTO orders VALUES (7)')
+    expect((await db.replica.pool.query('SELECT FROM orders WHERE id = 7')).rowCount).toBe(1)
+    await db.primary.pool.query('DELETE FROM orders')
+  })
 
-  expect([db.session().guarantee, log]).toEqual([guarantee, []])
+  expect(db.session().guarantee).toBe('latest')
 })
+
+test('regions without a guarantee are refused', async () => {
+  const opened = tidemark({ region: 'eu', regions: { eu: { primary: cluster.url('primary') } }, secret: SECRET })
+
+  await expect(opened).rejects.toThrow("Set guarantee: 'read-your-writes'")
+})
+
+test.each(['read-your-writes', 'latest'] as const)(
+  'a program that names %s has chosen, so its secret is not logged',
+  async guarantee => {
+    const { db, log } = await open({ guarantee, secret: SECRET })
+
+    expect([db.session().guarantee, log]).toEqual([guarantee, []])
+  },
+)
 
 /** Whether a POST gets a token that processes with sessions need, although it has written nothing before its headers. */
 async function getsToken(config: Partial<TidemarkConfig>, path: '/stream' | '/redirect'): Promise<boolean> {
@@ -99,7 +115,7 @@ async function getsToken(config: Partial<TidemarkConfig>, path: '/stream' | '/re
 test.each(['/stream', '/redirect'] as const)('with a secret, %s carries a token as with sessions', async path => {
   expect(await getsToken({ secret: SECRET, guarantee: 'read-your-writes' }, path)).toBe(true)
   expect(await getsToken({ secret: SECRET }, path)).toBe(true)
+  expect(await getsToken({ secret: SECRET, guarantee: 'latest' }, path)).toBe(true)
 
-  expect(await getsToken({ secret: SECRET, guarantee: 'latest' }, path)).toBe(false)
   expect(await getsToken({}, path)).toBe(false)
 })

@@ -159,7 +159,8 @@ describe('a read-only transaction on a replica', () => {
     const { db, last } = await open({ ladder: PATIENT })
     await db.pool.query(READ)
     await catchUp()
-    const session = db.session()
+    // A ladder of its own asks for replicas, also for a transaction that cannot move.
+    const session = db.session(undefined, { ladder: PATIENT })
     const client = await session.pool.connect()
     onTestFinished(() => client.release())
     await client.query(text)

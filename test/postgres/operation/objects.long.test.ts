@@ -130,7 +130,10 @@ describe('with a publication of all tables', () => {
   })
 
   test("a region's canary creates its table, and logs the SQL", async () => {
-    const canary = await startCanary({ region: 'eu', regions: { eu: { primary: published.admin } } }, 'regional')
+    const canary = await startCanary(
+      { guarantee: 'read-your-writes', region: 'eu', regions: { eu: { primary: published.admin } } },
+      'regional',
+    )
     await canary.works()
     expect(canary.lines()).toEqual([expect.stringMatching(/is creating its table.*\nCREATE TABLE/)])
   })

@@ -50,7 +50,14 @@ async function add(region: Name, source: Name, others: readonly Name[]): Promise
 
 async function process(region: Name, regions: readonly Name[]): Promise<Tidemark> {
   const addresses = Object.fromEntries(regions.map(name => [name, { primary: urlOf(name) }]))
-  const db = await tidemark({ waitForCatalog: true, region, regions: addresses, secret: SECRET, logger: { warn: () => {} } })
+  const db = await tidemark({
+    waitForCatalog: true,
+    region,
+    regions: addresses,
+    guarantee: 'read-your-writes',
+    secret: SECRET,
+    logger: { warn: () => {} },
+  })
   open.add(db)
   return db
 }

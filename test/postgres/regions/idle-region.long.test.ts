@@ -19,6 +19,7 @@ beforeAll(async () => {
     waitForCatalog: true,
     region: 'eu',
     regions: await regions.addresses('eu'),
+    guarantee: 'read-your-writes',
     secret: SECRET,
     logger: { warn: line => log.push(line) },
   })

@@ -24,7 +24,14 @@ afterAll(() => regions?.close())
 
 async function config(): Promise<TidemarkConfig> {
   warnings = []
-  return { region: 'eu', regions: await regions.addresses('eu'), secret: SECRET, logger, waitForCatalog: true }
+  return {
+    region: 'eu',
+    regions: await regions.addresses('eu'),
+    guarantee: 'read-your-writes',
+    secret: SECRET,
+    logger,
+    waitForCatalog: true,
+  }
 }
 
 async function onEu(sql: string): Promise<void> {
@@ -35,7 +42,7 @@ test('a program that ends before the other region has answered warns of nothing'
   await regions.distance('eu', 'us', 500)
   const { region, regions: addresses, secret } = await config()
   const program = `import { tidemark } from '${await compiledTree()}/src/engines/postgres/index.js'
-    const db = await tidemark(${JSON.stringify({ region, regions: addresses, secret })})
+    const db = await tidemark(${JSON.stringify({ region, regions: addresses, guarantee: 'read-your-writes', secret })})
     await db.session().query('SELECT 1')
     await db.close()`
   const { stderr } = await promisify(execFile)(process.execPath, ['--input-type=module', '-e', program])
@@ -62,7 +69,13 @@ test.each(WAYS)("a traveller's first read finds a write that does not arrive: %s
   onTestFinished(() => onEu('ALTER SUBSCRIPTION from_us ENABLE'))
   await expect.poll(() => regions.cluster('eu').query('primary', 'SELECT pid FROM pg_stat_subscription')).toEqual([{ pid: null }])
   const open = async (region: string) => {
-    const db = await tidemark({ region, regions: await regions.addresses(region), secret: SECRET, logger })
+    const db = await tidemark({
+      region,
+      regions: await regions.addresses(region),
+      guarantee: 'read-your-writes',
+      secret: SECRET,
+      logger,
+    })
     onTestFinished(() => db.close())
     return db
   }

@@ -36,6 +36,7 @@ beforeAll(async () => {
       waitForCatalog: true,
       region,
       regions: await regions.addresses(region),
+      guarantee: 'read-your-writes',
       secret: SECRET,
       logger: { warn: message => warnings.push(message) },
     })
@@ -104,7 +105,13 @@ test('a position of a history that the region has left needs no row', async () =
 test('on a new device, a process that has just started finds the write, too', async () => {
   const user = 'eve'
   await databases.eu!.session(undefined, { user }).query(SAVE, ['of eve', 'low tide'])
-  await using db = await tidemark({ waitForCatalog: true, region: 'us', regions: await regions.addresses('us'), secret: SECRET })
+  await using db = await tidemark({
+    waitForCatalog: true,
+    region: 'us',
+    regions: await regions.addresses('us'),
+    guarantee: 'read-your-writes',
+    secret: SECRET,
+  })
   const laptop = db.session(undefined, { user })
   expect((await laptop.query(READ, ['of eve'])).rows).toEqual([{ caption: 'low tide' }])
   expect(laptop.lastOutcome?.possiblyLost).toBe(false)
@@ -137,6 +144,7 @@ test('if a write has to go on without an earlier one, it reports that, or fails 
     waitForCatalog: true,
     region: 'us',
     regions: await regions.addresses('us'),
+    guarantee: 'read-your-writes',
     secret: SECRET,
     lostWrites: 'error',
   })
@@ -160,7 +168,7 @@ test('a token store lets a second device see what was written in its region, and
   const onWarning = (warning: unknown) => failures.push(warning)
   subscribe('tidemark:warning', onWarning)
   onTestFinished(() => void unsubscribe('tidemark:warning', onWarning))
-  const config = { region: 'us', regions: await regions.addresses('us'), secret: SECRET }
+  const config = { region: 'us', regions: await regions.addresses('us'), guarantee: 'read-your-writes', secret: SECRET }
   await using db = await tidemark({ waitForCatalog: true, ...config, store: postgresTokenStore(), storeTimeoutMs: 10_000 })
   const [user, cluster] = ['bea', regions.cluster('us')]
   const phone = db.session(undefined, { user })
@@ -251,7 +259,13 @@ test('reads of a transaction on the primary report that a write of another regio
 test('a region that is 560 ms away is used', async () => {
   await regions.distance('eu', 'us', 560)
   onTestFinished(() => regions.distance('eu', 'us', 90))
-  await using db = await tidemark({ waitForCatalog: true, region: 'us', regions: await regions.addresses('us'), secret: SECRET })
+  await using db = await tidemark({
+    waitForCatalog: true,
+    region: 'us',
+    regions: await regions.addresses('us'),
+    guarantee: 'read-your-writes',
+    secret: SECRET,
+  })
   const signIn = async () => {
     const laptop = db.session(undefined, { user: 'far away' })
     await laptop.query(READ, ['any'])
@@ -265,6 +279,7 @@ test("with lostWrites: 'error', an open transaction refuses each write that lack
     waitForCatalog: true,
     region: 'us',
     regions: await regions.addresses('us'),
+    guarantee: 'read-your-writes',
     secret: SECRET,
     lostWrites: 'error',
   })

@@ -70,7 +70,13 @@ async function start(options: Partial<StartRegionsOptions>): Promise<void> {
 
 async function open(region: string, unsound?: keyof typeof UNSOUND): Promise<Tidemark> {
   const create = unsound === undefined ? tidemark : await broken(UNSOUND[unsound])
-  const config = { region, regions: await regions.addresses(region), secret: SECRET, logger: { warn: () => {} } }
+  const config = {
+    region,
+    regions: await regions.addresses(region),
+    guarantee: 'read-your-writes',
+    secret: SECRET,
+    logger: { warn: () => {} },
+  }
   const db = await create({ ...config, waitForCatalog: true })
   opened.push(() => db.close())
   return db

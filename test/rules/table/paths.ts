@@ -4,7 +4,7 @@ import pg from 'pg'
 import { QueryTypes, type Sequelize } from 'sequelize'
 import type { DataSource } from 'typeorm'
 import type { Application, ApplicationKind } from './applications.js'
-import type { Client, Driver, Row } from './drivers.js'
+import { type Client, DRIVERS, type Driver, type Row } from './drivers.js'
 import type { ModeName } from './modes.js'
 import type { ServerKind } from './servers.js'
 
@@ -53,7 +53,11 @@ export const PATHS = {
   transaction: {
     application: 'library',
     open: context => ({
-      read: sql => withClient(context, client => inTransaction(client, 'START TRANSACTION READ ONLY', sql)),
+      read: sql =>
+        withClient(context, async client => {
+          await allowReplica(client, context.driver, context.mode)
+          return inTransaction(client, 'START TRANSACTION READ ONLY', sql)
+        }),
       write: sql => withClient(context, client => inTransaction(client, 'BEGIN', sql)),
     }),
   },
@@ -134,6 +138,11 @@ async function withClient<T>({ application, driver }: CallerContext, work: (clie
   } finally {
     client.release()
   }
+}
+
+/** With `latest`, MySQL's default isolation level would keep the client's next transaction on the primary. */
+export async function allowReplica(client: Client, driver: Driver, mode: ModeName): Promise<void> {
+  if (driver === DRIVERS.mysql && mode === 'latest') await client.query('SET TRANSACTION ISOLATION LEVEL READ COMMITTED')
 }
 
 async function inTransaction(client: Client, begin: string, sql: string): Promise<Row[]> {

@@ -1,5 +1,5 @@
 /**
- * With default options, a read-only transaction that keeps its first snapshot runs on the primary.
+ * With the default guarantee, a read-only transaction that keeps its first snapshot runs on the primary.
  *
  * Such a transaction cannot leave a replica after its first read, so a later statement that needs the primary would fail, and so
  * would all of them if the replica stopped. A plain pool runs them. Only an application that has asked for replicas takes that risk.
@@ -29,9 +29,9 @@ export function mustStayMovable<T extends SqlTypes>(begin: Begin, statements: Sq
 
   const { scope, options, classified } = begin
   const asksForReplica = options.side === 'replica' || (options.on ?? classified.statement.hint) === 'replica'
-  if (asksForReplica || options.guarantee !== undefined || options.ladder !== undefined) return false
+  if (asksForReplica || options.ladder !== undefined || (options.guarantee ?? 'latest') !== 'latest') return false
 
-  return typeof scope === 'object' ? scope.needs.chosen === undefined && scope.ladder === undefined : scope === 'latest'
+  return typeof scope === 'object' ? scope.needs.guarantee === 'latest' && scope.ladder === undefined : scope === 'latest'
 }
 
 /** Whether all reads at this isolation level, in lower case, use one snapshot. An unknown level may do so. */
