@@ -12,7 +12,7 @@ import { ConfigurationError } from '../../../../core/support/errors.js'
 import { RecentMap } from '../../../../core/support/recent-map.js'
 import { byDeadline } from '../../driver/dialer.js'
 import { isServerError } from '../../driver/driver-errors.js'
-import { type CollationRow, CollationView, collationsQuery, versionsIn } from '../../server/collations.js'
+import { type CollationRow, CollationView, collationsQuery } from '../../server/collations.js'
 import type { RunRowQuery } from '../../server/settings-sample.js'
 import { BALANCING_PGPOOL, isBalancingPgpool } from './pgpool.js'
 
@@ -20,6 +20,15 @@ import { BALANCING_PGPOOL, isBalancingPgpool } from './pgpool.js'
 const MAX_INCARNATIONS = 32
 /** Bounded, because the probe itself may be what makes an unknown pooler close the connection. */
 const MAX_PGPOOL_ATTEMPTS = 3
+/** A replica with another library lists the collations in use again, after a pause that grows with that query's duration. */
+const PAUSE_PER_MS = 50
+const MAX_PAUSE_MS = 1_000
+
+interface Collations {
+  readonly view: CollationView
+  /** When the server may be asked again. */
+  readonly dueAt: number
+}
 
 export interface ServerChecksContext {
   readonly node: Node
@@ -36,8 +45,8 @@ export class ServerChecks {
   /** Set while the address is known to be a pgpool-II that balances reads. No statement may use it then. */
   refusal: ConfigurationError | undefined
   readonly #context: ServerChecksContext
-  /** A server loads its libraries when it starts, so each incarnation is asked once. */
-  readonly #collations = new RecentMap<string, CollationView>(MAX_INCARNATIONS)
+  /** A server loads its libraries when it starts, so each incarnation is asked once, unless they differ from the primary's. */
+  readonly #collations = new RecentMap<string, Collations>(MAX_INCARNATIONS)
   #pgpoolAttemptsLeft = MAX_PGPOOL_ATTEMPTS
   /** Whether a check for pgpool-II has ended, on any connection. */
   #wasAskedForPgpool = false
@@ -51,9 +60,9 @@ export class ServerChecks {
     const { node, cluster, clock, monitoredVersion, queryMonitor } = this.#context
     const version = monitoredVersion()
     const known = this.#collations.peek(incarnation)
-    if (known !== undefined) this.#note(known)
+    if (known !== undefined) this.#note(known.view)
 
-    const lacksCollations = known === undefined && cluster.nodes.length > 1
+    const lacksCollations = (known === undefined || this.#mayBeOutdated(known)) && cluster.nodes.length > 1
     const mayBePgpool = role === 'primary' && !node.balanced && this.#pgpoolAttemptsLeft > 0
     if (version === undefined || !(lacksCollations || mayBePgpool)) return this.refusal && Promise.reject(this.refusal)
 
@@ -62,7 +71,7 @@ export class ServerChecks {
       mayBePgpool && this.#checkForPgpool(),
     ])
     return byDeadline(checks, deadline, clock)
-      .catch(() => lacksCollations && this.#note(this.#collations.peek(incarnation) ?? CollationView.UNKNOWN))
+      .catch(() => lacksCollations && this.#note(this.#collations.peek(incarnation)?.view ?? CollationView.UNKNOWN))
       .then(() => this.refusal && Promise.reject(this.refusal))
   }
 
@@ -91,20 +100,33 @@ export class ServerChecks {
     if (difference !== undefined) throw new ConfigurationError(`a server behind ${node.id} serves no reads while ${difference}`)
   }
 
-  /** A server that refuses the query counts as having no versions. Rejects if the connection fails. */
+  /** Rejects if the connection fails. */
   async #learn(incarnation: string, version: number, query: RunRowQuery): Promise<CollationView> {
-    const ask = async (): Promise<CollationView> => {
-      const text = `SELECT pg_catalog.json_agg(c)::pg_catalog.text AS json FROM (${collationsQuery(version)}) AS c`
-      const row = await query<{ readonly json: string }>(text).catch(error =>
-        isServerError(error) ? undefined : Promise.reject(error),
-      )
-      return new CollationView(versionsIn(JSON.parse(row?.json ?? '[]') as CollationRow[]))
-    }
+    const known = this.#collations.get(incarnation)
+    const current = known === undefined || this.#mayBeOutdated(known) ? await this.#query(version, query, known) : known
+    this.#collations.set(incarnation, current)
+    this.#note(current.view)
+    return current.view
+  }
 
-    const view = this.#collations.get(incarnation) ?? (await ask())
-    this.#collations.set(incarnation, view)
-    this.#note(view)
-    return view
+  /** A server that refuses the query keeps its `known` versions, or counts as having none. */
+  async #query(version: number, query: RunRowQuery, known: Collations | undefined): Promise<Collations> {
+    const { clock } = this.#context
+    const sentAt = clock.now()
+    const text = `SELECT pg_catalog.json_agg(c)::pg_catalog.text AS json FROM (${collationsQuery(version)}) AS c`
+    const row = await query<{ readonly json: string }>(text).catch(error =>
+      isServerError(error) ? undefined : Promise.reject(error),
+    )
+
+    const pauseMs = Math.min(MAX_PAUSE_MS, (clock.now() - sentAt) * PAUSE_PER_MS)
+    const view = row === undefined ? known?.view : new CollationView(JSON.parse(row.json) as CollationRow[])
+    return { view: view ?? new CollationView([]), dueAt: clock.now() + pauseMs }
+  }
+
+  #mayBeOutdated({ view, dueAt }: Collations): boolean {
+    const { cluster, clock } = this.#context
+    const ofPrimary = cluster.primary?.views.server
+    return ofPrimary instanceof CollationView && view.hasOtherLibraryThan(ofPrimary) && clock.now() >= dueAt
   }
 
   #note(view: CollationView): void {
