@@ -138,12 +138,15 @@ describe.skipIf(pgpoolMissing)('pgpool-II as the primary', () => {
 
   test.for([
     [{ backend_weight0: 0, write_function_list: 'nextval,setval' }, true],
+    [{ backend_weight0: 0, relcache_query_target: 'load_balance_node' }, true],
+    [{ backend_weight0: 0, relcache_query_target: 'load_balance_node', read_only_function_list: 'count' }, true],
+    [{ statement_level_load_balance: 'on', relcache_query_target: 'load_balance_node' }, true],
     [{ backend_weight1: 0 }, false],
     [{ load_balance_mode: 'off' }, false],
   ] as const)('with %o counts as balancing: %s', async ([settings, expected]) => {
     await using pgpool = await startPgpool(cluster.urls, settings)
-    // The second time, pgpool has cached its lookups.
-    for (let round = 0; round < 2; round++) expect(await onClient(pgpool.url, isBalancingPgpool)).toBe(expected)
+    // From the second time on, pgpool has cached its lookups. It may also choose another server each time.
+    for (let round = 0; round < 12; round++) expect(await onClient(pgpool.url, isBalancingPgpool)).toBe(expected)
   })
 })
 

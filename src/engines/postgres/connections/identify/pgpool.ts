@@ -7,7 +7,8 @@
  *
  * Before pgpool balances a statement, however, it looks up unfamiliar table names in `pg_class`, within the client's own
  * transaction. That leaves a lock which the next statement can see, whereas PostgreSQL's internal lookups release theirs.
- * pgpool's own commands are sent only after that sign.
+ * With `relcache_query_target = load_balance_node`, the lookup goes to the server that has run the last balanced read. If that
+ * is a standby, the read itself shows it. pgpool's own commands are sent only after one of these two signs.
  */
 import { randomBytes } from 'node:crypto'
 import type pg from 'pg'
@@ -24,6 +25,10 @@ export const BALANCING_PGPOOL = Object.freeze({
 const MAY_SEE_LOCKS = `SELECT 1 WHERE pg_catalog.has_table_privilege('pg_catalog.pg_locks', 'SELECT')
   AND pg_catalog.has_function_privilege('pg_catalog.pg_lock_status()', 'EXECUTE')`
 
+/** pgpool may be set to keep all function calls on the primary. It does not recognize one that is written as a field. */
+const IS_ON_STANDBY = `SELECT 1 WHERE ('transaction_read_only'::pg_catalog.text).current_setting
+  OPERATOR(pg_catalog.<>) ('default_transaction_read_only'::pg_catalog.text).current_setting`
+
 const LOOKUP_LOCK = `SELECT 1 FROM pg_catalog.pg_locks WHERE pid OPERATOR(pg_catalog.=) pg_catalog.pg_backend_pid()
   AND relation OPERATOR(pg_catalog.=) 'pg_catalog.pg_class'::pg_catalog.regclass`
 
@@ -36,10 +41,16 @@ function unfamiliarStatement(): string {
   return `WITH ${name} AS (SELECT) SELECT FROM ${name}, pg_catalog.pg_am`
 }
 
+async function showsSignOfPgpool(client: pg.ClientBase): Promise<boolean> {
+  const maySeeLocks = (await lastRows(client, MAY_SEE_LOCKS)).length > 0
+  // With `statement_level_load_balance`, each balanced read chooses a server anew, so none may come between the two signs.
+  if ((await lastRows(client, IS_ON_STANDBY)).length > 0) return true
+  return maySeeLocks && (await queryAfterParse(client, unfamiliarStatement(), LOOKUP_LOCK)).length > 0
+}
+
 /** The client must be outside of a transaction. Rejects with the driver's error. */
 export async function isBalancingPgpool(client: pg.ClientBase): Promise<boolean> {
-  if ((await lastRows(client, MAY_SEE_LOCKS)).length === 0) return false
-  if ((await queryAfterParse(client, unfamiliarStatement(), LOOKUP_LOCK)).length === 0) return false
+  if (!(await showsSignOfPgpool(client))) return false
 
   const [setting] = await lastRows<{ load_balance_mode: string }>(client, 'PGPOOL SHOW load_balance_mode')
   const servers = await lastRows<{ role: string; lb_weight: string }>(client, 'SHOW pool_nodes')
