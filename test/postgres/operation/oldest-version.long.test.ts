@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { type Tidemark, tidemark } from '../../../src/engines/postgres/index.js'
+import { collationsQuery } from '../../../src/engines/postgres/server/collations.js'
 import { SECRET, until } from '../../support/database.js'
 
 const BIN = process.env.TIDEMARK_OTHER_BIN ?? join(import.meta.dirname, '../../../.tmp/postgresql-13/bin')
@@ -76,6 +77,11 @@ describe.skipIf(!existsSync(join(BIN, 'postgres')))('the oldest version of Postg
     await replica.query('SELECT pg_wal_replay_resume()')
     await until(async () => (await nodeFor('TABLE notes', author)) === 'replica', 'the replica serves the author')
     expect(warnings).toEqual([])
+  })
+
+  test('the versions of the collations are listed', async () => {
+    const { rows } = await replica.query(collationsQuery(130_000))
+    expect(rows).toContainEqual({ name: 'default', provider: 'd', version: null })
   })
 
   test('a migration by another program is noticed', async () => {
