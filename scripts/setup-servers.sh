@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs the servers that some tests run against if they find them: Redis, etcd, Patroni, Debian's PostgreSQL 15, Prometheus (for promtool),
-# Chromium, pgpool-II, HAProxy, PgBouncer, nginx and MariaDB. All are optional; without one, its tests are skipped and say so. Needs
+# Chromium, pgpool-II, HAProxy, PgBouncer, nginx, faketime and MariaDB. All are optional; without one, its tests are skipped and say so. Needs
 # Debian (or a relative) and root; anywhere else it says that it installed none, and that is no failure. It fails only when apt-get does. What
 # is installed already is left as it is, and no service is started: tests start servers of their own, on ports and directories of their own.
 #
@@ -61,7 +61,7 @@ from_conda actionlint actionlint actionlint
 
 bash "$(dirname "$0")/setup-clients.sh" || echo 'setup-servers: left out some clients of the proxy: their installation failed.'
 
-packages=(redis-server etcd-server patroni postgresql-15 prometheus chromium pgpool2 haproxy pgbouncer nginx)
+packages=(redis-server etcd-server patroni postgresql-15 prometheus chromium pgpool2 haproxy pgbouncer nginx faketime)
 # The client's package has my_print_defaults, which mariadb-install-db runs. Neither package has a service.
 packages+=(mariadb-server-core mariadb-client-core)
 
