@@ -15,7 +15,7 @@ const READ = 'SELECT tide()'
 const FINGERPRINTS = "SELECT FROM pg_stat_statements WHERE query LIKE '%hashtext(version)%'"
 /** On a loaded machine a replica may be too slow, and is then not asked for several seconds. */
 const PATIENTLY = { timeout: 4 * PATIENCE_MS, interval: 100 }
-/** After a statement timeout it is not asked for minutes, so only a new reader would ask it. */
+/** After several statement timeouts it is not asked for minutes, so only a new reader would ask it. */
 const WRITES_PER_READER = 100
 
 let cluster: Cluster

@@ -27,6 +27,8 @@ const CHECK_EVERY_MS = 400
 const MS_PER_OBJECT = 0.4
 /** A check counts for this long after the next one is due, or for half of the time between them. */
 const GRACE_MS = 600
+/** A check stops waiting for a replica this long before certainty ends, so that the primary can still answer in time. */
+const PRIMARY_ANSWER_MS = 150
 /** A look-up begins this long after the first new name. So it takes many names along, and the first answers come first. */
 const GATHER_MS = 50
 /** The share of the time that look-ups may take in the long run. A program may use a new name in each request. */
@@ -191,7 +193,7 @@ export class CatalogWatch {
    * while the last check still counts, and early enough for the primary to answer in its place.
    */
   #confirmation(known: Knowledge, primary: CatalogSource): Confirm {
-    const deadline = known.checked.at + this.#countsForMs - GRACE_MS / 2
+    const deadline = known.checked.at + this.#countsForMs - PRIMARY_ANSWER_MS
     return async expected => known.changesSeen === this.#changes && this.#replicas.confirms(primary, expected, deadline)
   }
 

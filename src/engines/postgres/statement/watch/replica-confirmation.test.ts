@@ -105,10 +105,10 @@ test('under steady writes, a healthy replica computes every fingerprint', async 
   expect([primary.fingerprints, replica.fingerprints]).toEqual([0, 10])
 })
 
-test('a check waits for a replica with little lag', async () => {
+test.each([50, 300])('a check waits for a replica that lags by %i ms', async lagMs => {
   const { clock, primary, replica, keepWriting } = await watching()
   replica.applied--
-  clock.setTimer(() => replica.applied++, 50)
+  clock.setTimer(() => replica.applied++, lagMs)
   await keepWriting(1)
   expect([primary.fingerprints, replica.fingerprints]).toEqual([0, 1])
 })
@@ -120,7 +120,7 @@ test.each(Object.entries(UNFIT))('a replica that %s hides no migration', async (
   primary.sum = '2'
 
   void watch.check()
-  await clock.advance(POLL_MS / 2)
+  await clock.advance(POLL_MS - 1)
   expect(watch.catalog).not.toBe(before)
 })
 
@@ -152,15 +152,27 @@ test('a replica that has caught up confirms again', async () => {
   expect(replica.fingerprints).toBeGreaterThan(1)
 })
 
-test.each([50, 400])('after a statement timeout that arrives in %i ms, the primary checks for five minutes', async afterMs => {
-  const { clock, replica, keepWriting } = await watching()
-  const timeout = Object.assign(new Error('canceling statement due to statement timeout'), { code: '57014' })
-  replica.computes = () => new Promise((_, reject) => clock.setTimer(() => reject(timeout), afterMs))
+const TIMEOUT = Object.assign(new Error('canceling statement due to statement timeout'), { code: '57014' })
 
+test.each([50, 400])('a replica whose statement timeouts arrive in %i ms is asked ever more rarely', async afterMs => {
+  const { clock, replica, keepWriting } = await watching()
+  replica.computes = () => new Promise((_, reject) => clock.setTimer(() => reject(TIMEOUT), afterMs))
+
+  await keepWriting(100_000 / POLL_MS)
+  expect(replica.fingerprints).toBe(6)
   await keepWriting(300_000 / POLL_MS)
-  expect(replica.fingerprints).toBe(1)
-  await keepWriting(10)
-  expect(replica.fingerprints).toBe(2)
+  expect(replica.fingerprints).toBe(7)
+})
+
+test('each single statement timeout costs the primary one check', async () => {
+  const { primary, replica, keepWriting } = await watching()
+  for (let timeouts = 0; timeouts < 5; timeouts++) {
+    replica.computes = () => Promise.reject(TIMEOUT)
+    await keepWriting(1)
+    replica.computes = () => Promise.resolve()
+    await keepWriting(3)
+  }
+  expect(primary.fingerprints).toBe(5)
 })
 
 test('a check that reads may wait for asks no replica: after DDL, and after an idle time', async () => {

@@ -20,14 +20,12 @@ import { codeOf } from '../catalog/error-code.js'
 import { CONFIRMATION_SETTINGS, type FingerprintRow } from './fingerprint-query.js'
 import type { CatalogSource, Fingerprint, MonitorSession } from './knowledge.js'
 
-/** The longest time that a check spends on a replica. */
-const MAX_WAIT_MS = 150
 /** The pause before a replica that lacks the position is asked again. */
 const RETRY_MS = 30
 /** The pauses after consecutive attempts that confirmed nothing. The last one repeats. */
 const PAUSES_MS = [0, 0, 1_000, 2_000, 5_000, 10_000]
-/** Each statement timeout is an error in the replica's log, and a busy replica stays busy for a while. */
-const PAUSE_AFTER_TIMEOUT_MS = 300_000
+/** The same after consecutive statement timeouts. Each is an error in the replica's log, but a single one may be a brief lock. */
+const PAUSES_AFTER_TIMEOUT_MS = [0, 1_000, 5_000, 20_000, 60_000, 300_000]
 const QUERY_CANCELED = '57014'
 /** A fingerprint of more objects would delay the replica's polls, which reads and writes wait for. */
 const MAX_OBJECTS = 1_000
@@ -38,6 +36,7 @@ export class ReplicaConfirmation {
   /** Selects the replica. It starts at random to spread a fleet's checks, and moves on after each miss. */
   #choice: number | undefined
   #misses = 0
+  #timeouts = 0
   #retryAt = Number.NEGATIVE_INFINITY
   #attempt: AbortController | undefined
 
@@ -59,15 +58,16 @@ export class ReplicaConfirmation {
     this.#attempt = new AbortController()
     const { signal } = this.#attempt
     const query = () => this.#queryReplica(primary, replica, expected.select, signal)
-    const answer = await settleWithin(this.#clock, Math.min(MAX_WAIT_MS, deadline - now), query, { keepAlive: false, signal })
+    const answer = await settleWithin(this.#clock, deadline - now, query, { keepAlive: false, signal })
     this.cancel()
 
     if ('value' in answer && answer.value === expected.sum) {
       this.#misses = 0
+      this.#timeouts = 0
       return true
     }
     this.#choice++
-    this.#pause(PAUSES_MS[Math.min(this.#misses++, PAUSES_MS.length - 1)]!)
+    this.#pause(PAUSES_MS, this.#misses++)
     return false
   }
 
@@ -76,7 +76,8 @@ export class ReplicaConfirmation {
     this.#attempt?.abort()
   }
 
-  #pause(pauseMs: number): void {
+  #pause(pausesMs: readonly number[], earlierFailures: number): void {
+    const pauseMs = pausesMs[Math.min(earlierFailures, pausesMs.length - 1)]!
     this.#retryAt = Math.max(this.#retryAt, this.#clock.now() + pauseMs)
   }
 
@@ -98,7 +99,7 @@ export class ReplicaConfirmation {
       signal.throwIfAborted()
       return session.query<FingerprintRow>({ settings: CONFIRMATION_SETTINGS, select }).catch(error => {
         // This error may arrive after the attempt has given up.
-        if (codeOf(error) === QUERY_CANCELED) this.#pause(PAUSE_AFTER_TIMEOUT_MS)
+        if (codeOf(error) === QUERY_CANCELED) this.#pause(PAUSES_AFTER_TIMEOUT_MS, this.#timeouts++)
         throw error
       })
     }
