@@ -9,6 +9,7 @@ const LABEL_LINKS = {
   'tidemark.node.out_of_sync reason': 'runbook.md#tidemarkreplicaoutofsync',
   'tidemark.read.fallbacks reason': 'runbook.md#tidemarkfallbackbudgetburn',
   'tidemark.primary_reads reason': 'observability.md#why-reads-run-on-the-primary',
+  'tidemark.primary_read.time reason': 'observability.md#why-reads-run-on-the-primary',
   'tidemark.reads.refused code': 'runbook.md#tidemarkreadsrefused',
 }
 

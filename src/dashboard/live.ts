@@ -5,7 +5,8 @@ import type { Observed, ObservedNode } from '../core/database/observed.js'
 import type { DryRunResult } from '../core/dry-run/dry-run-result.js'
 import { type Events, listen } from '../core/events/events.js'
 import { type HistogramSnapshot, quantile, recordedBetween } from '../core/events/histogram.js'
-import { PRIMARY_REASONS, type PrimaryReason } from '../core/events/primary-reason.js'
+import { PRIMARY_REASONS } from '../core/events/primary-reason.js'
+import { reasonsByTime } from '../core/events/read-time.js'
 import type { Counts, Stats } from '../core/events/stats.js'
 import { readablePosition } from '../core/position/readable-position.js'
 import type { Clock, Timer } from '../core/support/clock.js'
@@ -42,8 +43,13 @@ export interface State extends BudgetState {
   /** Present while lag or one statement keeps most reads on the primary. It has no SQL either. */
   readonly lowOffload?: LowOffloadNotice | undefined
   readonly rungs: readonly { readonly rung: string; readonly reads: number; readonly perSecond: number }[]
-  /** Why reads ran on the primary. Counts only: the page has no authentication, so it gets no SQL. */
-  readonly reasons: readonly { readonly reason: string; readonly meaning: string; readonly reads: number }[]
+  /** Why reads ran on the primary, by their share of the read time. The page has no authentication, so it gets no SQL. */
+  readonly reasons: readonly {
+    readonly reason: string
+    readonly meaning: string
+    readonly reads: number
+    readonly timeShare: number
+  }[]
   /** The newest warnings that Tidemark wrote to the application's log. */
   readonly warnings: readonly Incident[]
   readonly lost: readonly Incident[]
@@ -68,9 +74,12 @@ interface Tick {
 }
 
 function reasonsOf({ reads }: Stats): State['reasons'] {
-  return Object.entries(reads.onPrimary)
-    .map(([reason, count]) => ({ reason, meaning: PRIMARY_REASONS[reason as PrimaryReason], reads: count }))
-    .sort((a, b) => b.reads - a.reads)
+  return reasonsByTime(reads).map(({ reason, count, timeShare }) => ({
+    reason,
+    meaning: PRIMARY_REASONS[reason],
+    reads: count,
+    timeShare,
+  }))
 }
 
 /** Collects the data and passes them to the open pages. */
@@ -191,9 +200,12 @@ export class Live {
     const paths = Object.values(canary)
     const sum = (values: readonly number[]) => values.reduce((total, value) => total + value, 0)
     const onReplicas = reads.total - sum(Object.values(reads.onPrimary)) - (reads.byRung.sessionCache ?? 0)
+    const { timeMs } = reads
     return {
       reads: reads.total,
       replicaShare: reads.total === 0 ? null : onReplicas / reads.total,
+      // Without a read on a replica, rounding could leave the two sums slightly apart.
+      replicaTimeShare: timeMs.total === 0 ? null : onReplicas && 1 - sum(Object.values(timeMs.onPrimary)) / timeMs.total,
       fallbackShare: reads.total === 0 ? null : sum(Object.values(reads.fallbacks)) / reads.total,
       refused: sum(Object.values(reads.refused)),
       violations: sum(paths.map(({ violations }) => violations)),

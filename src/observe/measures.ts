@@ -141,6 +141,10 @@ export const MEASURES: readonly Measure[] = Object.freeze([
   counter('primary_reads', '{read}', 'Reads that the primary served, by reason.', ['reason'], ({ reads }) =>
     each(reads.onPrimary, 'reason'),
   ),
+  counter('read.time', 's', 'Time that servers took to answer reads.', [], ({ reads }) => [[reads.timeMs.total / 1_000]]),
+  counter('primary_read.time', 's', 'Time that the primary took to answer reads, by reason.', ['reason'], ({ reads }) =>
+    Object.entries(reads.timeMs.onPrimary).map(([reason, ms]) => [ms / 1_000, { reason }]),
+  ),
   counter('reads.refused', '{read}', 'Reads that failed, by error code.', ['code'], ({ reads }) => each(reads.refused, 'code')),
   counter('reroutes', '{read}', 'Reads that moved to another server, by reason.', ['reason'], ({ reads }) =>
     each(reads.reroutes, 'reason'),

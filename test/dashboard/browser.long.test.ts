@@ -121,8 +121,15 @@ describe.skipIf(chromiumMissing !== undefined)(`in Chromium${title}`, () => {
   })
 
   test.each([
-    { useReplicas: true, expected: /^Reads on replicas since this process started\s+Replicas served 75 % of 100 reads\.\s*$/ },
-    { useReplicas: false, expected: /switched off.*Dry run: replicas could serve 75% of 100 reads.*25% ran outside a session/s },
+    {
+      useReplicas: true,
+      expected:
+        /^Reads on replicas since this process started\s+Replicas served 75 % of 100 reads, and .* of the read time\.\s*$/,
+    },
+    {
+      useReplicas: false,
+      expected: /switched off.*Dry run: replicas could serve 75% of 100 reads.*25% of the reads.*ran outside a session/s,
+    },
   ])('leads with the share of reads on replicas, without SQL (useReplicas: $useReplicas)', async ({ useReplicas, expected }) => {
     await cluster.caughtUp()
     const own = await openWaiting(cluster, { name: 'offload', useReplicas, pollTimeoutMs: 20_000 })

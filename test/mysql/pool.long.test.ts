@@ -364,7 +364,9 @@ describeEachFlavor('the pool', flavor => {
         await expect(connection.query('SET TRANSACTION READ WRITE')).rejects.toMatchObject({ errno: 1568 })
         await expect(connection.query(ADD, ['refused'])).rejects.toMatchObject({ errno: 1792 })
       })
-      expect(db.reasons()).toContainEqual({ text: 'SELECT connection_id(), ?', reason: 'primary-only', count: 1 })
+      expect(db.reasons()).toContainEqual(
+        expect.objectContaining({ text: 'SELECT connection_id(), ?', reason: 'primary-only', count: 1 }),
+      )
     })
 
     test('a session sets the isolation level, commits and rolls back', async () => {

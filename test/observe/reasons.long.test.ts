@@ -59,9 +59,21 @@ test('db.stats() and db.reasons() agree with pg_stat_statements for a mixed load
   expect(fallbacks).toEqual({ behind: 2 })
   const reasons = { 'no-session': 3, requested: 3, isolation: 3, 'connection-state': 3, behind: 2 }
   expect(onPrimary).toEqual({ transaction: 12, 'primary-only': 6, ...reasons })
-  expect(db.reasons().slice(0, 2)).toEqual([
+  const byCount = db.reasons().sort((a, b) => b.count - a.count)
+  expect(byCount.slice(0, 2)).toMatchObject([
     { text: READ, reason: 'transaction', count: 12 },
     { text: 'select volatile() as counted', reason: 'primary-only', count: 6 },
   ])
-  expect(db.reasons()).toContainEqual({ text: `${READ} where tenant <> '' and 1 > 1`, reason: 'requested', count: 3 })
+  expect(db.reasons()).toContainEqual(
+    expect.objectContaining({ text: `${READ} where tenant <> '' and 1 > 1`, reason: 'requested', count: 3 }),
+  )
+
+  // Each way to send a read is timed, and the list's times add up to those of the statistics.
+  const { timeMs } = db.stats().reads
+  const sum = (values: number[]) => values.reduce((all, each) => all + each, 0)
+  const onPrimaryMs = sum(Object.values(timeMs.onPrimary))
+  expect(Object.keys(timeMs.onPrimary).sort()).toEqual(Object.keys(onPrimary).sort())
+  expect(timeMs.total).toBeGreaterThan(onPrimaryMs)
+  expect(sum(db.reasons().map(each => each.timeMs))).toBeCloseTo(onPrimaryMs, 1)
+  expect(sum(db.reasons().map(each => each.timeShare))).toBeCloseTo(onPrimaryMs / timeMs.total, 1)
 }, 120_000)

@@ -308,15 +308,20 @@ test("the reads on the primary are counted as the servers count them, and a user
   const [onPrimary, onReplica] = await Promise.all(
     cluster.nodes.map(async node => (await cluster.query(node, calls))[0]!.n as number),
   )
-  const sum = ({ onPrimary }: typeof before) => Object.values(onPrimary).reduce((all, each) => all + each, 0)
+  const sum = ({ onPrimary }: typeof before.timeMs) => Object.values(onPrimary).reduce((all, each) => all + each, 0)
   expect(sum(after) - sum(before)).toBe(onPrimary)
   expect(after.total - before.total).toBe(onPrimary! + onReplica!)
-  expect(await client.query('show tidemark.reasons')).toContain('D 3|transaction|select count(*) from orders where n = 1')
+  expect(await client.query('show tidemark.reasons')).toContainEqual(
+    expect.stringMatching(/^D 3\|transaction\|select count\(\*\) from orders where n = 1\|[\d.]+$/),
+  )
+  expect(after.timeMs.onPrimary.transaction).toBeGreaterThan(before.timeMs.onPrimary.transaction ?? 0)
+  expect(after.timeMs.total - before.timeMs.total).toBeGreaterThan(sum(after.timeMs) - sum(before.timeMs))
   expect((await other.query('show tidemark.reasons')).join()).not.toContain('orders')
   const totals = (await other.query('show tidemark.totals')).filter(line => line[0] === 'D').map(line => line.slice(2).split('|'))
   const counts = Object.fromEntries(totals.map(([count, , server, reason]) => [reason || server, Number(count)]))
   expect(counts).toEqual({ replica: after.total - sum(after), ...after.onPrimary })
   expect(totals.reduce((all, [, percent]) => all + Number(percent), 0)).toBeCloseTo(100, 0)
+  expect(totals.reduce((all, row) => all + Number(row.at(-1)), 0)).toBeCloseTo(100, 0)
 })
 
 describe('after a restart of the primary', () => {

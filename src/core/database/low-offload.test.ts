@@ -3,29 +3,32 @@ import type { PrimaryReason } from '../events/primary-reason.js'
 import { PrimaryStatements } from '../events/primary-statements.js'
 import { LowOffload } from './low-offload.js'
 
-type Read = readonly [times: number, text: string, reason?: PrimaryReason]
+type Read = readonly [times: number, text: string, reason?: PrimaryReason | undefined, eachMs?: number]
 
 function watch() {
   const lines: string[] = []
   const statements = new PrimaryStatements()
   const onPrimary: Record<string, number> = {}
+  const timeMs = { total: 0, onPrimary: {} as Record<string, number> }
   let total = 0
   let now = 0
 
   const watcher = new LowOffload({
     log: { warn: line => lines.push(line), info: line => lines.push(line) },
     host: { isProxy: false, statements: () => statements.top() },
-    reads: () => ({ total, onPrimary: { ...onPrimary } }),
+    reads: () => structuredClone({ total, onPrimary, timeMs }),
   })
   watcher.update(now)
 
   function pass(minutes: number, ...readsPerMinute: Read[]) {
     for (let minute = 0; minute < minutes; minute++) {
-      for (const [times, text, reason] of readsPerMinute) {
+      for (const [times, text, reason, eachMs = 0] of readsPerMinute) {
         total += times
+        timeMs.total += times * eachMs
         if (reason === undefined) continue
         onPrimary[reason] = (onPrimary[reason] ?? 0) + times
-        for (let done = 0; done < times; done++) statements.add(text, reason)
+        timeMs.onPrimary[reason] = (timeMs.onPrimary[reason] ?? 0) + times * eachMs
+        for (let done = 0; done < times; done++) statements.add(text, reason, eachMs)
       }
       now += 60_000
       watcher.update(now)
@@ -45,7 +48,28 @@ test('names the statement that keeps most reads on the primary in the log, but n
   expect(watcher.notice?.details).toEqual([expect.stringMatching(/\(primary-only\)\. Declare read-only/)])
 })
 
+test('names the statement that takes most of the time among many that are as frequent', () => {
+  const { lines, pass } = watch()
+  const cheap = ['a', 'b', 'c'].map((table): Read => [100, `SELECT * FROM ${table}`, 'transaction', 1])
+  pass(3, [100, 'SELECT * FROM posts', undefined, 1], ...cheap, [100, 'SELECT * FROM report', 'transaction', 6])
+  expect(lines).toEqual([expect.stringMatching(/served 80% of the recent reads, and 90% of the read time\..* FROM report\./)])
+})
+
 test.each<[string, Read[]]>([
+  [
+    'many reads that take little time',
+    [
+      [500, 'SELECT * FROM users', 'behind', 1],
+      [10, 'SELECT * FROM report', undefined, 300],
+    ],
+  ],
+  [
+    'a few reads that wait for locks',
+    [
+      [500, 'SELECT * FROM users', undefined, 1],
+      [5, 'SELECT * FROM jobs FOR UPDATE', 'primary-only', 9_000],
+    ],
+  ],
   ['a health check', [[500, 'SELECT 1', 'no-table']]],
   ['the write pool', [[500, 'SELECT * FROM users', 'primary-pool']]],
   ['many different transactions', ['a', 'b', 'c'].map(table => [100, `SELECT * FROM ${table}`, 'transaction'])],

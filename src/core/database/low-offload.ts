@@ -3,10 +3,11 @@
  * every answer is still right then, so nothing else would tell a team that its replicas are idle.
  */
 import type { DryRunHost } from '../dry-run/dry-run.js'
-import { describeReasons, MIN_READS, percent, type ReadCounts, readsSince } from '../dry-run/dry-run-result.js'
+import { describeReasons, MIN_READS, percent, type ReadSums, readsSince } from '../dry-run/dry-run-result.js'
 import type { OperatorLog } from '../events/operator-log.js'
 import type { PrimaryReason } from '../events/primary-reason.js'
-import type { PrimaryStatement } from '../events/primary-statements.js'
+import type { Listed } from '../events/primary-statements.js'
+import type { ReadCounts } from '../events/read-time.js'
 import { HYSTERESIS_DEFAULTS, Hysteresis } from '../support/hysteresis.js'
 
 /** Shares are measured over at least this time, and over at least `MIN_READS` reads. */
@@ -34,7 +35,7 @@ export interface LowOffloadParts {
 
 interface Counts {
   readonly reads: ReadCounts
-  readonly statements: readonly PrimaryStatement[]
+  readonly statements: readonly Listed[]
 }
 
 export class LowOffload {
@@ -72,8 +73,13 @@ export class LowOffload {
 
   #judge(recent: Counts, now: number): void {
     const { reads } = recent
-    const hasSwitched = this.#alarm.update(hasMainCause(recent) ? sumOf(reads) / reads.total : 0, now)
-    const finding = `the primary has served ${percent(sumOf(reads), reads.total)} of the recent reads`
+    const { timeMs } = reads
+    const isTimed = timeMs.total > 0
+    // Many cheap reads are no load, and a few long ones may only have waited for locks. So both shares must be high.
+    const share = Math.min(sumOf(reads) / reads.total, isTimed ? sumOf(timeMs) / timeMs.total : 1)
+    const hasSwitched = this.#alarm.update(hasMainCause(recent) ? share : 0, now)
+    const ofTime = isTimed ? `, and ${percent(sumOf(timeMs), timeMs.total)} of the read time` : ''
+    const finding = `the primary has served ${percent(sumOf(reads), reads.total)} of the recent reads${ofTime}`
 
     if (this.#alarm.raised) {
       this.notice = { headline: `Replicas are underused: ${finding}.`, details: this.#causesOf({ reads, statements: [] }) }
@@ -93,26 +99,31 @@ export class LowOffload {
 
 function countsSince(before: Counts, now: Counts): Counts {
   const all = readsSince(before.reads, now.reads)
-  const counted = Object.entries(all.onPrimary).filter(([reason]) => isCounted(reason))
-  const others = { total: all.total, onPrimary: Object.fromEntries(counted) }
-  const reads = { ...others, total: all.total - (sumOf(all) - sumOf(others)) }
+  const reads = { ...onlyCounted(all), timeMs: onlyCounted(all.timeMs) }
 
-  const countBefore = ({ text, reason }: PrimaryStatement) =>
-    before.statements.find(each => each.text === text && each.reason === reason)?.count ?? 0
-  const statements = now.statements.map(each => ({ ...each, count: each.count - countBefore(each) }))
+  const statements = now.statements.map(each => {
+    const earlier = before.statements.find(({ text, reason }) => text === each.text && reason === each.reason)
+    return { ...each, count: each.count - (earlier?.count ?? 0), timeMs: each.timeMs - (earlier?.timeMs ?? 0) }
+  })
   return { reads, statements: statements.filter(({ reason }) => isCounted(reason)) }
 }
 
-/** Whether lag, or one statement, accounts for most of the reads on the primary. */
+function onlyCounted(all: ReadSums): ReadSums {
+  const onPrimary = Object.fromEntries(Object.entries(all.onPrimary).filter(([reason]) => isCounted(reason)))
+  return { total: all.total - (sumOf(all) - sumOf({ onPrimary })), onPrimary }
+}
+
+/** Whether lag, or one statement, accounts for most of the reads on the primary, or for most of their time. */
 function hasMainCause({ reads, statements }: Counts): boolean {
-  const largest = Math.max(reads.onPrimary.behind ?? 0, ...statements.map(({ count }) => count))
-  return largest > MOST * sumOf(reads)
+  const isMostOf = (sums: ReadSums, measure: 'count' | 'timeMs') =>
+    Math.max(sums.onPrimary.behind ?? 0, ...statements.map(each => each[measure])) > MOST * sumOf(sums)
+  return isMostOf(reads, 'count') || isMostOf(reads.timeMs, 'timeMs')
 }
 
 function isCounted(reason: string): boolean {
   return !NOT_COUNTED.includes(reason as PrimaryReason)
 }
 
-function sumOf({ onPrimary }: ReadCounts): number {
+function sumOf({ onPrimary }: Pick<ReadSums, 'onPrimary'>): number {
   return Object.values(onPrimary).reduce((sum, count) => sum + count, 0)
 }

@@ -10,8 +10,10 @@ function lagOf(...samples: number[]) {
   return histogram.snapshot()
 }
 
+const UNTIMED = { total: 0, onPrimary: {} }
+
 function resultOf(onPrimary: Counts, facts: Partial<DryRunFacts> = {}) {
-  const reads = { total: Object.values(onPrimary).reduce((sum, count) => sum + count, 0), onPrimary }
+  const reads = { total: Object.values(onPrimary).reduce((sum, count) => sum + count, 0), onPrimary, timeMs: UNTIMED }
   return dryRunResult({ reads, lag: lagOf(), guarantee: undefined, isProxy: false, statements: [], ...facts })
 }
 
@@ -25,12 +27,29 @@ test('states the share, and the three largest reasons with their remedies', () =
     { text: 'SELECT * FROM photos', reason: 'behind', count: 434 },
   ] as const
 
-  expect(resultOf(counts, { statements })).toEqual({
+  expect(resultOf(counts, { statements: statements.map(each => ({ ...each, timeMs: 0 })) })).toEqual({
     headline: 'Dry run: replicas could serve 37% of 12,400 reads with sessions.',
     details: [
       expect.stringContaining('52% ran outside a session (no-session), mostly SELECT … FROM logins. That is right for logins'),
       '7% needed a write that no replica had yet (behind). Less replication lag would reduce that.',
       '2% found no usable replica (no-replica). Run `tidemark status` to see why.',
+    ],
+  })
+})
+
+test('ranks the reasons and blames the statements by their time, not by their count', () => {
+  const onPrimary = { transaction: 500, 'replicas-off': 400, 'no-table': 95, behind: 5 }
+  const timeMs = { total: 10_000, onPrimary: { transaction: 1_000, 'replicas-off': 5_990, 'no-table': 10, behind: 3_000 } }
+  const statements = [
+    { text: 'SELECT * FROM users', reason: 'behind', count: 4, timeMs: 4 },
+    { text: 'SELECT sum(total) FROM orders', reason: 'behind', count: 1, timeMs: 2_996 },
+  ] as const
+
+  expect(resultOf(onPrimary, { reads: { total: 1_000, onPrimary, timeMs }, statements })).toEqual({
+    headline: 'Dry run: replicas could serve 40% of 1,000 reads with sessions, and 60% of the read time.',
+    details: [
+      expect.stringMatching(/^1% of the reads, with 30% of the read time, needed .* mostly SELECT … FROM orders\./),
+      expect.stringMatching(/^50% of the reads, with 10% of the read time, ran in transactions/),
     ],
   })
 })

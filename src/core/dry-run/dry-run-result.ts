@@ -1,8 +1,8 @@
 /** Turns the statistics of a dry run into sentences, for the log and the dashboard. */
 import { type HistogramSnapshot, quantile } from '../events/histogram.js'
-import type { PrimaryReason } from '../events/primary-reason.js'
-import type { PrimaryStatement } from '../events/primary-statements.js'
-import type { Stats } from '../events/stats.js'
+import type { Listed } from '../events/primary-statements.js'
+import { type ReadCounts, reasonsByTime } from '../events/read-time.js'
+import type { Counts } from '../events/stats.js'
 import type { Guarantee } from '../token/history.js'
 import { abbreviateRead } from './abbreviate-read.js'
 import { ADVICE, BEHIND_WITH_LATEST, type Remedies } from './advice.js'
@@ -16,7 +16,11 @@ const USUALLY = 0.9
 /** No read or write waits for a replica in a dry run, so one that is behind is polled only this often. */
 const LAG_RESOLUTION_MS = 100
 
-export type ReadCounts = Pick<Stats['reads'], 'total' | 'onPrimary'>
+/** Numbers of reads, or their milliseconds. */
+export interface ReadSums {
+  readonly total: number
+  readonly onPrimary: Counts
+}
 
 export interface DryRunFacts {
   readonly reads: ReadCounts
@@ -27,30 +31,35 @@ export interface DryRunFacts {
   readonly isProxy: boolean
   readonly remedies?: Remedies | undefined
   /** If this is empty, the result contains no SQL. */
-  readonly statements: readonly PrimaryStatement[]
+  readonly statements: readonly Listed[]
 }
 
 export interface DryRunResult {
   /** One sentence, which begins with "Dry run:". */
   readonly headline: string
-  /** The largest reasons for reads on the primary, each with its remedy, and then the lag. */
+  /** The reasons for reads on the primary that take the most time, each with its remedy, and then the lag. */
   readonly details: readonly string[]
 }
 
 export function dryRunResult(facts: DryRunFacts): DryRunResult {
-  const { total, onPrimary } = facts.reads
+  const { total, onPrimary, timeMs } = facts.reads
   if (total < MIN_READS) {
     return { headline: `Dry run: too few reads to judge (${total} of at least ${MIN_READS}).`, details: [] }
   }
 
   const share = percent(onPrimary['replicas-off'] ?? 0, total)
-  const headline = `Dry run: replicas could serve ${share} of ${total.toLocaleString('en')} reads with ${modeOf(facts)}.`
+  const ofTime = timeMs.total > 0 ? `, and ${percent(timeMs.onPrimary['replicas-off'] ?? 0, timeMs.total)} of the read time` : ''
+  const headline = `Dry run: replicas could serve ${share} of ${total.toLocaleString('en')} reads with ${modeOf(facts)}${ofTime}.`
   return { headline, details: [...describeReasons(facts), ...describeLag(facts)] }
 }
 
 /** The reads that were counted after `before`, up to `now`. */
 export function readsSince(before: ReadCounts, now: ReadCounts): ReadCounts {
-  const added = Object.entries(now.onPrimary).map(([reason, count]) => [reason, count - (before.onPrimary[reason] ?? 0)])
+  return { ...sumsSince(before, now), timeMs: sumsSince(before.timeMs, now.timeMs) }
+}
+
+function sumsSince(before: ReadSums, now: ReadSums): ReadSums {
+  const added = Object.entries(now.onPrimary).map(([reason, sum]) => [reason, sum - (before.onPrimary[reason] ?? 0)])
   return { total: now.total - before.total, onPrimary: Object.fromEntries(added) }
 }
 
@@ -59,30 +68,35 @@ function modeOf({ guarantee }: DryRunFacts): string {
   return guarantee === 'latest' ? 'the guarantee latest' : 'sessions'
 }
 
-/** The largest reasons for reads on the primary, each with its share and its remedy. */
+/** The reasons that take the most read time, each with its shares and its remedy. Without times, the most frequent ones. */
 export function describeReasons({ reads, statements, guarantee, isProxy, remedies }: Omit<DryRunFacts, 'lag'>): string[] {
-  const largestFirst = Object.entries(reads.onPrimary).sort(([, a], [, b]) => b - a)
-  const described = largestFirst.flatMap(([reason, count]) => {
-    const advice = reason === 'behind' && guarantee === 'latest' ? BEHIND_WITH_LATEST : ADVICE[reason as PrimaryReason]
-    if (advice === undefined || count < reads.total * MIN_REASON_SHARE) return []
+  const isTimed = reads.timeMs.total > 0
+  const weights = isTimed ? reads.timeMs : reads
+  const described = reasonsByTime(reads).flatMap(({ reason, count }) => {
+    const advice = reason === 'behind' && guarantee === 'latest' ? BEHIND_WITH_LATEST : ADVICE[reason]
+    const weight = weights.onPrimary[reason] ?? 0
+    if (advice === undefined || weight < weights.total * MIN_REASON_SHARE) return []
 
-    const ofReason = statements.filter(statement => statement.reason === reason)
-    const remedy = remedies?.[reason as PrimaryReason] || (isProxy && advice.proxyRemedy) || advice.remedy
-    return `${percent(count, reads.total)} ${advice.finding} (${reason})${mostly(ofReason, count)}. ${remedy}`
+    // Without a usable replica, no statement is to blame.
+    const ofReason = reason === 'no-replica' ? [] : statements.filter(statement => statement.reason === reason)
+    const blamed = mostly(ofReason, isTimed ? 'timeMs' : 'count', weight)
+    const ofTime = isTimed ? ` of the reads, with ${percent(weight, weights.total)} of the read time,` : ''
+    const remedy = remedies?.[reason] || (isProxy && advice.proxyRemedy) || advice.remedy
+    return `${percent(count, reads.total)}${ofTime} ${advice.finding} (${reason})${blamed}. ${remedy}`
   })
   return described.slice(0, MAX_REASONS)
 }
 
-/** Names the table that accounts for more than half of `reads`, if one does. */
-function mostly(statements: readonly PrimaryStatement[], reads: number): string {
-  const counts = new Map<string, number>()
-  for (const { text, count } of statements) {
-    const read = abbreviateRead(text)
+/** Names the table that accounts for more than half of `total` by this measure, if one does. */
+function mostly(statements: readonly Listed[], measure: 'count' | 'timeMs', total: number): string {
+  const sums = new Map<string, number>()
+  for (const statement of statements) {
+    const read = abbreviateRead(statement.text)
     if (read === undefined) continue
 
-    const sum = (counts.get(read) ?? 0) + count
-    if (sum > reads / 2) return `, mostly ${read}`
-    counts.set(read, sum)
+    const sum = (sums.get(read) ?? 0) + statement[measure]
+    if (sum > total / 2) return `, mostly ${read}`
+    sums.set(read, sum)
   }
   return ''
 }

@@ -11,12 +11,13 @@
 import { listen } from '../events/events.js'
 import { Histogram } from '../events/histogram.js'
 import type { OperatorLog } from '../events/operator-log.js'
-import type { PrimaryStatement } from '../events/primary-statements.js'
+import type { Listed } from '../events/primary-statements.js'
+import type { ReadCounts } from '../events/read-time.js'
 import { isReadable } from '../routing/pick-replica.js'
 import type { Timer } from '../support/clock.js'
 import type { Guarantee } from '../token/history.js'
 import type { Remedies } from './advice.js'
-import { type DryRunResult, dryRunResult, MIN_READS, type ReadCounts, readsSince } from './dry-run-result.js'
+import { type DryRunResult, dryRunResult, MIN_READS, readsSince } from './dry-run-result.js'
 import { LagSampler, type LagSamplerParts } from './lag-sampler.js'
 
 const CHECK_AFTER_MS = 60_000
@@ -30,8 +31,8 @@ const ANNOUNCEMENT =
 export interface DryRunHost {
   readonly isProxy: boolean
   readonly remedies?: Remedies | undefined
-  /** The most frequent reads on the primary since the database was opened. */
-  statements(): readonly PrimaryStatement[]
+  /** The reads with the most time on the primary since the database was opened. */
+  statements(): readonly Listed[]
 }
 
 export interface DryRunParts extends LagSamplerParts {
@@ -73,7 +74,7 @@ export class DryRun {
   }
 
   /** The result so far. Without `statements`, it contains no SQL. */
-  result(statements: readonly PrimaryStatement[] = []): DryRunResult {
+  result(statements: readonly Listed[] = []): DryRunResult {
     const { guarantee, host } = this.#parts
     const isProxy = host?.isProxy === true
     return dryRunResult({

@@ -24,6 +24,8 @@ interface About {
 export interface Events {
   /** A read was served. Published once for each read. */
   'tidemark:read': About & Outcome
+  /** A server answered a read, `durationMs` after it was sent. `reason` is set for the primary. See `Stats.reads.timeMs`. */
+  'tidemark:read-time': About & { readonly reason: Outcome['reason']; readonly durationMs: number }
   /** A read failed because no rung of its ladder could serve it, no primary was available, or a write was lost. */
   'tidemark:refused': About & { readonly code: string; readonly wait?: Outcome['wait']; readonly waitedMs: number }
   /** A server could not serve a read, which moved on to another server or to the next rung. */

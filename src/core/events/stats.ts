@@ -41,6 +41,11 @@ export interface Stats {
     readonly fallbacks: Counts
     /** All reads that the primary served, by {@link PrimaryReason}. In a dry run, `replicas-off` estimates the offload. */
     readonly onPrimary: Counts
+    /**
+     * Read time: milliseconds from sending a read until its answer, summed over all servers, and on the primary by reason. It
+     * excludes waits for replication or for a connection. The library's cursors and streams have none, since their reader sets the pace.
+     */
+    readonly timeMs: { readonly total: number; readonly onPrimary: Counts }
     /** Reads that another region served, by its name. Absent until the first. */
     readonly byRemoteRegion?: Counts
     /** Reads that reported a possibly lost write of their session. */
@@ -141,6 +146,7 @@ export class StatsCollector {
   readonly #reads = new ReadCounter()
   readonly #fallbacks = new Counter()
   readonly #onPrimary = new Counter()
+  readonly #msOnPrimary = new Counter()
   readonly #remoteReads = new Counter()
   readonly #refused = new Counter()
   readonly #reroutes = new Counter()
@@ -161,6 +167,7 @@ export class StatsCollector {
   readonly #addedLatency = new Histogram()
   readonly #plain = {
     reads: 0,
+    readMs: 0,
     possiblyLost: 0,
     certain: 0,
     uncertain: 0,
@@ -193,6 +200,7 @@ export class StatsCollector {
         ...this.#reads.snapshot(),
         fallbacks: this.#fallbacks.snapshot(),
         onPrimary: this.#onPrimary.snapshot(),
+        timeMs: { total: plain.readMs, onPrimary: this.#msOnPrimary.snapshot() },
         ...(this.#remoteReads.entries().length > 0 && { byRemoteRegion: this.#remoteReads.snapshot() }),
         possiblyLost: plain.possiblyLost,
         refused: this.#refused.snapshot(),
@@ -276,6 +284,10 @@ export class StatsCollector {
     const plain = this.#plain
     return {
       'tidemark:read': outcome => this.#countRead(outcome),
+      'tidemark:read-time': ({ reason, durationMs }) => {
+        plain.readMs += durationMs
+        if (reason !== undefined) this.#msOnPrimary.add(reason, durationMs)
+      },
       'tidemark:refused': ({ code, wait }) => {
         this.#refused.add(code)
         if (wait !== undefined) this.#waits.add(wait)

@@ -31,8 +31,8 @@ export interface RouteOptions {
   readonly tables?: (() => readonly string[] | undefined) | undefined
   /** The only scopes (keys, objects or tables) that the read touches. Default: it may touch everything. */
   readonly scopes?: readonly ScopeId[] | undefined
-  /** Called when the read has been served and counted. Must not throw. */
-  readonly onServed?: ((outcome: Outcome) => void) | undefined
+  /** Called when the read has been served and counted, with the time since it was sent (0 for a stream). Must not throw. */
+  readonly onServed?: ((outcome: Outcome, durationMs: number) => void) | undefined
   /** @internal See `ReadRequest.isUncounted`. */
   readonly isUncounted?: boolean
   /**

@@ -141,4 +141,6 @@ export interface EngineStepOutcome<R> {
 export interface StepOutcome<R> extends EngineStepOutcome<R> {
   /** The sessions that took part in a transaction that has ended well with this statement. */
   readonly authors: readonly Session[] | undefined
+  /** How long the server took to answer. 0 for a stream. */
+  readonly durationMs: number
 }

@@ -370,6 +370,7 @@ export class Transaction<L extends Lease, K extends L = L> implements PublicTran
   async #end<R>(sentStep: SentStep, sending: Promise<StepAnswer<R>>, use?: Use<L>): Promise<StepOutcome<R>> {
     const { step, sentAt, isDelivered = false } = sentStep
     const sent = await sending
+    const durationMs = isDelivered || step.isStream ? 0 : this.#host.context.clock.now() - sentAt
     if (use !== undefined) this.#host.inFlight.leave(use)
 
     const answer = isDelivered ? sent : this.#accept(step, sent)
@@ -411,7 +412,7 @@ export class Transaction<L extends Lease, K extends L = L> implements PublicTran
     if (sharing !== undefined && !answer.isLost) await sharing
     if (held !== undefined && error !== undefined) await held
     const acknowledge = this.#acknowledgerOf(effect, writers, position, policy, held)
-    return { result, error, isOpen, served, authors, acknowledge }
+    return { result, error, isOpen, served, authors, acknowledge, durationMs }
   }
 
   #verdictOf({ step, expectsEnd }: SentStep, answer: StepAnswer<unknown>, hasRows: boolean): StepEffect {

@@ -61,8 +61,8 @@ export interface PrimaryReadOptions {
 
 /** Follows one statement on the primary. The methods are called in this order, and must not throw. */
 export interface WriteHandler {
-  /** The statement is a read, and has been served and counted. */
-  readonly onServed?: ((outcome: Outcome) => void) | undefined
+  /** The statement is a read, and has been served and counted. `durationMs`: the time since it was sent, or 0 for a stream. */
+  readonly onServed?: ((outcome: Outcome, durationMs: number) => void) | undefined
   /** The statement has succeeded and records a position, even if its write policy then fails. */
   onRecorded?(): void
   /** The result must wait for commit wait or for the write policy. */

@@ -206,9 +206,10 @@ function resize() {
 
 /* ---- numbers and lists ---- */
 
-function describeOffload({ reads, replicaShare }) {
+function describeOffload({ reads, replicaShare, replicaTimeShare }) {
   if (replicaShare === null) return 'No reads in this process yet.'
-  return `Replicas served ${share(replicaShare)} of ${whole.format(reads)} ${reads === 1 ? 'read' : 'reads'}.`
+  const ofTime = replicaTimeShare === null ? '' : `, and ${share(replicaTimeShare)} of the read time`
+  return `Replicas served ${share(replicaShare)} of ${whole.format(reads)} ${reads === 1 ? 'read' : 'reads'}${ofTime}.`
 }
 
 const OFFLOAD_PERIODS = {
@@ -292,16 +293,17 @@ function showRungs(rungs) {
 }
 
 function showReasons(reasons, total) {
-  const rows = reasons.map(({ reason, meaning, reads }) =>
+  const rows = reasons.map(({ reason, meaning, reads, timeShare }) =>
     element(
       'tr',
       {},
-      element('th', { scope: 'row' }, element('strong', {}, reason), `: ${meaning}`, bar(reads / total)),
+      element('th', { scope: 'row' }, element('strong', {}, reason), `: ${meaning}`, bar(timeShare)),
       element('td', { class: 'n' }, whole.format(reads)),
       element('td', { class: 'n' }, share(reads / total)),
+      element('td', { class: 'n' }, share(timeShare)),
     ),
   )
-  const none = element('tr', {}, element('td', { class: 'note', colspan: '3' }, 'none'))
+  const none = element('tr', {}, element('td', { class: 'note', colspan: '4' }, 'none'))
   $('#reasons tbody').replaceChildren(...(rows.length > 0 ? rows : [none]))
 }
 

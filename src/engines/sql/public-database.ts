@@ -232,8 +232,9 @@ export interface SqlTidemark<T extends PublicTypes> {
   stats(): Stats
 
   /**
-   * Returns the 50 reads that the primary has served most often since the database was opened, most frequent first. Each
-   * entry has the SQL without its values, a count, and the reason why no replica served it. Reads of `primary.pool` are left out.
+   * Returns the 50 reads that have taken the most time on the primary since the database was opened, in that order. Each entry has
+   * the SQL without its values, the reason why no replica served it, a count, and its share of all read time.
+   * Reads of `primary.pool` are left out.
    *
    * ```ts
    * console.table(db.reasons())

@@ -71,6 +71,8 @@ export class ServerConnection implements SocketLease {
   #load = 0
   /** Called once, when the primary has answered the next request, or the connection has closed. */
   onRequestEnd: ((isAnswered: boolean, hasError: boolean) => void) | undefined
+  /** Called whenever the primary has answered everything, or the connection has closed. */
+  onQuiet: (() => void) | undefined
   /** Whether the client has got an error since the connection was last idle. */
   #hasError = false
   #pings = 0
@@ -157,6 +159,7 @@ export class ServerConnection implements SocketLease {
     if (load > this.#load) this.node.load.noteWorkStarted()
     if (load < this.#load) {
       this.node.load.noteWorkEnded()
+      this.onQuiet?.()
       this.onRequestEnd?.(!this.isClosed, this.#hasError)
       this.#hasError = false
       this.onRequestEnd = undefined

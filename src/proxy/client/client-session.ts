@@ -19,6 +19,7 @@ import { type Client, type Routed, UNDER_WAY } from './state/client.js'
 import { CommitGate } from './state/commit-gate.js'
 import { Output } from './state/output.js'
 import { PreparedStatements } from './state/prepared-statements.js'
+import { PrimaryReadTime } from './state/primary-read-time.js'
 import { type Request, RequestReader } from './state/request-reader.js'
 import { Servers } from './state/servers.js'
 import { SessionState } from './state/session-state.js'
@@ -59,6 +60,7 @@ export class ClientSession implements Client, Receiver {
   readonly gate = new CommitGate()
   readonly heartbeat: Heartbeat = new Heartbeat(this, () => this.#phase === 'busy' || this.held !== undefined)
   readonly onPrimary: PrimaryStatements
+  readonly primaryReadTime: PrimaryReadTime
   output!: Output
   /** What ParameterStatus has told the client. */
   readonly parameters = new Map<string, string>()
@@ -86,6 +88,7 @@ export class ClientSession implements Client, Receiver {
     this.state = new SessionState(context, context.catalogs.enter(this.#database))
     this.tokens = new Tokens(context)
     this.onPrimary = context.statementsOf(login)
+    this.primaryReadTime = new PrimaryReadTime(context.database.cluster.name, context.database.clock)
     this.#writes = new WriteCounter(context.writes)
     this.#requests = new RequestReader(context.maxMessageBytes, this.parameters, context)
   }

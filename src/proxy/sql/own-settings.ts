@@ -14,8 +14,8 @@ export const COLUMNS = Object.freeze({
   [GUARANTEE]: [GUARANTEE],
   [LAST]: [LAST],
   [TOKEN]: [TOKEN],
-  [REASONS]: ['count', 'reason', 'statement'],
-  [TOTALS]: ['count', 'percent', 'server', 'reason', 'meaning'],
+  [REASONS]: ['count', 'reason', 'statement', 'time_percent'],
+  [TOTALS]: ['count', 'percent', 'server', 'reason', 'meaning', 'time_percent'],
 })
 
 export type OwnShow = keyof typeof COLUMNS

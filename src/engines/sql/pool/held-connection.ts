@@ -286,11 +286,11 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
     return options.logEntry?.sentTo(this.transaction.node, answer) ?? answer
   }
 
-  #noteServed(sent: ClientStatement<T>, text: string | undefined, { served, error }: StepOutcome<unknown>): void {
+  #noteServed(sent: ClientStatement<T>, text: string | undefined, { served, error, durationMs }: StepOutcome<unknown>): void {
     const { scope, options, isOwn } = sent
-    if (this.onPrimary && error === undefined && !isOwn) countIfMoved(this.#statements, sent, text)
+    if (this.onPrimary && error === undefined && !isOwn) countIfMoved(this.#statements, sent, text, durationMs)
     if (served === undefined) return
-    this.#statements.noteServed(scope, text, served)
+    this.#statements.noteServed(scope, text, served, durationMs)
 
     // The first read's outcome also has the wait of its BEGIN, which the log has shown already.
     const entry = options.logEntry

@@ -5,6 +5,7 @@
  */
 import type { Cluster } from '../../../core/cluster/cluster.js'
 import type { PrimaryStatements } from '../../../core/events/primary-statements.js'
+import { noteListedTime } from '../../../core/events/read-time.js'
 import { countPrimaryRead } from '../../../core/read/read-on-primary.js'
 import type { StatementOptions } from '../options/query-options.js'
 import type { SqlClassified, SqlStatement } from '../statement/classified.js'
@@ -20,11 +21,17 @@ interface Sent {
 }
 
 /** Call it when a statement has succeeded on the primary. A statement of the kind `read` is counted with its outcome instead. */
-export function countIfMoved({ executor, reasons }: Counters, { classified, options }: Sent, text: string | undefined): void {
+export function countIfMoved(
+  { executor, reasons }: Counters,
+  { classified, options }: Sent,
+  text: string | undefined,
+  durationMs: number,
+): void {
   const { cluster } = executor
   if (options.side !== 'replica' || cluster.primary === undefined) return
 
   const { kind, declaresCursor, writesNothing } = classified.statement
   const mayRead = declaresCursor || ((kind === 'write' || kind === 'unknown') && !writesNothing)
-  if (mayRead) countPrimaryRead(cluster, cluster.primary, 'primary-only', text, reasons)
+  if (!mayRead) return
+  noteListedTime(cluster.name, countPrimaryRead(cluster, cluster.primary, 'primary-only', text, reasons), durationMs)
 }

@@ -15,7 +15,7 @@ interface Statement {
 
 interface StatementLists {
   readonly frequentWrites: FrequentWrites
-  noteOutcome(scope: Scope, statement: Statement, outcome: Outcome): void
+  noteOutcome(scope: Scope, statement: Statement, outcome: Outcome, durationMs: number): void
 }
 
 export class StatementHandler implements WriteHandler {
@@ -32,8 +32,8 @@ export class StatementHandler implements WriteHandler {
     this.#listsWrite = listsWrite
   }
 
-  onServed(outcome: Outcome): void {
-    this.#lists.noteOutcome(this.#scope, this.#statement, outcome)
+  onServed(outcome: Outcome, durationMs: number): void {
+    this.#lists.noteOutcome(this.#scope, this.#statement, outcome, durationMs)
   }
 
   onRecorded(): void {

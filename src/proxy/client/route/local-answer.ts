@@ -7,7 +7,7 @@ import { BACK, FRONT, STATUS } from '../../wire/index.js'
 import type { Client } from '../state/client.js'
 import type { Request } from '../state/request-reader.js'
 import { hasTimeLimit } from './obstacle.js'
-import { totalsOf } from './totals.js'
+import { reasonsOf, totalsOf } from './totals.js'
 
 /** What a statement gives. */
 export type Result = { readonly tag: string; readonly rows?: readonly (readonly string[])[] } | { readonly error: Buffer }
@@ -51,8 +51,7 @@ export function runLocally(step: WireStep, client: Client, last: () => string): 
   if (tag === 'EMPTY') return step.type === FRONT.query && mayAnswerPing(client) ? { tag } : undefined
   if (tag === 'DEALLOCATE') return deallocate(step.shape!.deallocates[0]!, client)
   if (shows === TOKEN || token !== undefined) return runForToken(step, client)
-  if (shows === REASONS)
-    return { tag, rows: client.onPrimary.top().map(({ count, reason, text }) => [String(count), reason, text]) }
+  if (shows === REASONS) return { tag, rows: reasonsOf(client.onPrimary, context.database.stats().reads) }
   if (shows === TOTALS) return { tag, rows: totalsOf(context.database.stats().reads) }
   if (tag === 'SHOW') return { tag, rows: [[last()]] }
   if (tag === 'SET') return transaction.addModes(modes!) ? { tag } : undefined

@@ -1,4 +1,5 @@
 /** Notes what a request does that is about to run on the primary: to the session, to its transaction, and to the counters. */
+import type { Listed } from '../../../core/events/primary-statements.js'
 import { countPrimaryRead } from '../../../core/read/read-on-primary.js'
 import type { Classified } from '../../../engines/postgres/statement/classified.js'
 import { UNKNOWN_SETTINGS_WARNING } from '../../../engines/postgres/statement/text/session-use.js'
@@ -72,6 +73,7 @@ class PrimaryRequest {
     const { bookmarks, state, transaction } = this.#client
     const why = this.#why
     if (why.writes) state.leave('anything')
+    this.#primary.onQuiet = this.#client.primaryReadTime.end
 
     for (const step of this.#request) {
       const { type, shape = UNKNOWN } = step
@@ -94,7 +96,7 @@ class PrimaryRequest {
     let writes = shape.writes || this.#why.writes === true
     step.countsAsWrite = writes && shape.longRead === undefined
     if (shape.longRead !== undefined) {
-      this.#countNewRead(shape.longRead)
+      this.#client.primaryReadTime.noteSent(this.#countNewRead(shape.longRead))
       logLongRead(context.database.executor)
     }
 
@@ -133,10 +135,9 @@ class PrimaryRequest {
     step.countsAsWrite ||= countsWrite
     if (isHeld && mayCreateTemporary(classified)) state.suspectTemporary()
 
-    if (countsAsRead(classified)) {
-      this.#warnOfLostOffload(classified)
-      this.#countRead(text.trim())
-    }
+    const isRead = countsAsRead(classified)
+    if (isRead) this.#warnOfLostOffload(classified)
+    this.#client.primaryReadTime.noteSent(isRead ? this.#countRead(text.trim()) : undefined)
     return isHeld
   }
 
@@ -149,15 +150,15 @@ class PrimaryRequest {
     if (readsUnknownSetting) database.log.once('unknown-settings', UNKNOWN_SETTINGS_WARNING)
   }
 
-  #countRead(text: string): void {
-    if (this.#isCounted) this.#client.onPrimary.add(text, this.#why.reason)
-    else this.#countNewRead(text)
+  #countRead(text: string): Listed {
+    const listed = this.#isCounted ? this.#client.onPrimary.add(text, this.#why.reason) : this.#countNewRead(text)
     this.#isCounted = false
+    return listed
   }
 
-  #countNewRead(text: string): void {
+  #countNewRead(text: string): Listed {
     const { context, onPrimary } = this.#client
-    countPrimaryRead(context.database.cluster, this.#primary.node, this.#why.reason, text, onPrimary, this.#guarantee)
+    return countPrimaryRead(context.database.cluster, this.#primary.node, this.#why.reason, text, onPrimary, this.#guarantee)
   }
 
   /** Follows a change of the token that the primary runs: a SET among other statements, or RESET ALL. */

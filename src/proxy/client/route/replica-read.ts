@@ -7,6 +7,7 @@
  */
 
 import type { Outcome } from '../../../core/events/outcome.js'
+import { noteReadTime } from '../../../core/events/read-time.js'
 import type { ReadScope } from '../../../core/execution/execution-context.js'
 import type { Use } from '../../../core/execution/in-flight.js'
 import type { PrimaryRetry } from '../../../core/execution/replica-errors.js'
@@ -47,6 +48,7 @@ export class ReplicaRead {
   waitedMs = 0
   readonly #scope: ReadScope
   readonly #onEnd: (end: ReadEnd) => void
+  #sentAt = 0
   #reading!: Reading<SocketLease, ProxyNode>
   #opening: AbortController | undefined
   #answer: ReplicaAnswer | undefined
@@ -214,6 +216,7 @@ export class ReplicaRead {
   #send(connection: ServerConnection, checked: Observation | undefined): void {
     this.client.context.lockWaits.watch(connection.node)
     this.#checked = checked
+    this.#sentAt = this.client.context.database.clock.now()
     this.#onAnswered = this.#reading.time()
     this.#answer = new ReplicaAnswer(this, connection)
     this.#answer.send()
@@ -305,6 +308,7 @@ export class ReplicaRead {
       if (!answer.isWhole) answer.breakOff()
       output.streamFrom(undefined)
     }
+    noteReadTime(context.database.cluster.name, undefined, context.database.clock.now() - this.#sentAt)
     bookmarks.saw(this.#source!)
     this.#releaseSlot?.()
     this.#leave()

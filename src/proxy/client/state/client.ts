@@ -5,6 +5,7 @@ import type { Bookmarks } from './bookmarks.js'
 import type { CommitGate } from './commit-gate.js'
 import type { Output } from './output.js'
 import type { PreparedStatements } from './prepared-statements.js'
+import type { PrimaryReadTime } from './primary-read-time.js'
 import type { Request } from './request-reader.js'
 import type { Servers } from './servers.js'
 import type { SessionState } from './session-state.js'
@@ -32,6 +33,7 @@ export interface Client {
   readonly output: Output
   /** The reads on the primary of all clients with this user and database. */
   readonly onPrimary: PrimaryStatements
+  readonly primaryReadTime: PrimaryReadTime
   /** The status of the transaction, as the client knows it. */
   readonly status: number
   /** Opens another connection to the primary, or ends the session. Does neither if `cancelled` aborts first. Never rejects. */
