@@ -1,10 +1,12 @@
 /** Rows that a replica lacks although it has every GTID. */
 import mysql from 'mysql2/promise'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { MIN_READS } from '../../src/core/dry-run/dry-run-result.js'
 import { mysqlAdmin } from '../../src/engines/mysql/admin/mysql-admin.js'
 import type { Tidemark } from '../../src/engines/mysql/index.js'
 import { type Cluster, startMysqlCluster } from '../../src/testing/index.js'
 import { until } from '../support/database.js'
+import { inside } from '../support/inside.js'
 import { describeEachFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
 import { nodeOf, open, PATIENCE_MS, runAll, scalar, untilServedBy } from './open-database.js'
 
@@ -79,8 +81,18 @@ describeEachFlavor('tables that replicas lack', flavor => {
 
     const { db, log } = await open(cluster, { guarantee: 'latest' }, 'modest')
     await scalar(db.session(), 'SELECT COUNT(*) FROM logins')
-    expect(db.reasons()).toMatchObject([{ reason: 'primary-only' }])
+    expect(db.reasons()).toMatchObject([{ reason: 'no-replica' }])
     expect(log).toEqual([expect.stringContaining('hide their replication filters')])
+  })
+
+  test('a dry run names the grant that shows the filters, and blames no statement', async () => {
+    const { db } = await open(cluster, { guarantee: 'latest', useReplicas: false }, 'modest')
+    for (let read = 0; read < MIN_READS; read++) await scalar(db.session(), 'SELECT COUNT(*) FROM plain')
+    await db.session().transaction(({ query }) => query('SELECT * FROM plain'), { readOnly: true })
+
+    expect(db.stats().reads.onPrimary).toEqual({ 'no-replica': MIN_READS + 1 })
+    const grant = flavor === 'mysql' ? 'REPLICATION CLIENT' : 'REPLICA MONITOR'
+    expect(inside(db).dryRunResult()?.details[0]).toContain(`(no-replica). Grant ${grant}`)
   })
 
   test('a replica’s filter sends the table, views and read-only transactions to the primary, also once it is removed', async () => {

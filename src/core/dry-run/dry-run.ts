@@ -107,7 +107,7 @@ export class DryRun {
     this.sampler.request()
 
     const replicas = cluster.nodes.filter(node => isReadable(node, undefined))
-    const lags = replicas.map(({ replay, servers }) => Math.max(replay.lagMs, servers.behindMs, this.sampler.lagMs))
+    const lags = replicas.map(({ servers }) => Math.max(servers.behindMs, this.sampler.lagMs))
     if (lags.length > 0) this.#lag.record(Math.min(...lags))
   }
 

@@ -120,8 +120,7 @@ export class LagSampler {
     const { clock, cluster, monitor } = this.#parts
     const startedAt = clock.now()
     const replicas = cluster.nodes.filter(node => isReadable(node, undefined))
-    // The answers of a balanced address come from several servers, so they prove no lag.
-    const lacksIt = (node: Node) => !node.balanced && cluster.appliedOn(node)?.includes(position) === false
+    const lacksIt = (node: Node) => this.#lacks(node, position)
     if (replicas.length === 0 || !replicas.every(lacksIt)) return 0
 
     let missed = 0
@@ -135,6 +134,16 @@ export class LagSampler {
       missed++
     }
     return missed
+  }
+
+  #lacks(replica: Node, position: Position): boolean {
+    const { cluster, monitor } = this.#parts
+    // The answers of a balanced address come from several servers, so they prove no lag.
+    if (replica.balanced || cluster.appliedOn(replica)?.includes(position) !== false) return false
+
+    // A large open transaction has whole pages flushed, which may end within a record. No replica can apply that one yet.
+    const tornAt = monitor.lastAnswerOf(replica)?.tornAt
+    return tornAt === undefined || position.entries.some(({ offset }) => offset > tornAt)
   }
 
   #sleepUntil(time: number): Promise<void> {

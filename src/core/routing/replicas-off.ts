@@ -2,7 +2,7 @@
 import type { PrimaryReason } from '../events/primary-reason.js'
 import { opens } from './fence.js'
 import { type Ladder, rulesOf } from './ladder.js'
-import { isReadable, isTooOld } from './pick-replica.js'
+import { isReadable } from './pick-replica.js'
 import { fallsBackToPrimary, primary, usesOnlyPrimary } from './primary.js'
 import type { Router } from './router.js'
 import { LATEST_WAIT_MS } from './wait-allowance.js'
@@ -34,7 +34,8 @@ export function reasonWithoutReplicas(request: ReadRequest, router: Router, comm
 
   if (fence.isLatest) {
     const maxLagMs = guarantee === 'commit-wait' ? commitWaitMs : LATEST_WAIT_MS
-    if (replicas.every(node => isTooOld(node, maxLagMs, cluster))) return 'behind'
+    // Not by `replay.lagMs`, which includes an open transaction's unflushed WAL. A real read would have that flushed at once.
+    if (replicas.every(node => node.servers.behindMs > maxLagMs)) return 'behind'
     if (guarantee === 'commit-wait') return sampled.lagMs > maxLagMs ? 'behind' : 'replicas-off'
     return router.waits.allowanceOf(request.requester).spend(sampled.drawLatestWaitMs(), router.situation(request).now)
       ? 'replicas-off'

@@ -51,7 +51,13 @@ export function assemble<T extends DatabaseTypes>(
     hasStore: 'store' in config && config.store !== undefined,
   }
   const remedies = dryRunRemedies(dialect.dryRunRemedies, configured)
-  database.dryRunHost = { isProxy: false, remedies, statements: () => statements.reasons.top() }
+  database.dryRunHost = {
+    isProxy: false,
+    get remedies() {
+      return { ...remedies, ...statements.remedies }
+    },
+    statements: () => statements.reasons.top(),
+  }
 
   return { config, hasDefaultGuarantee, dialect, database, statements, opening }
 }

@@ -1,6 +1,6 @@
 /** What a dry run predicts and advises for transactions that set their user, and then read under row-level security. */
 import pg from 'pg'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { MIN_READS } from '../../../src/core/dry-run/dry-run-result.js'
 import { startProxy } from '../../../src/proxy/in-process.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
@@ -87,4 +87,23 @@ test.each([false, true])('advises deferBegin only if it is not set (%s)', async 
   expect(result).toMatch(/could serve 0% .*\(transaction\)/)
   expect(result?.includes('deferBegin')).toBe(!deferBegin)
   expect(result?.includes('STABLE')).toBe(deferBegin)
+})
+
+test.each([1, 1_000])("another client's open transaction with %i rows is no lag", async rows => {
+  await using db = await openWaiting(cluster, { guarantee: 'latest', useReplicas: false })
+  const other = new pg.Client(cluster.url('primary'))
+  await other.connect()
+  onTestFinished(() => other.end())
+  await other.query('BEGIN')
+  const replica = () => db.status().find(({ role }) => role === 'replica')!
+
+  // The primary keeps the end of the transaction's WAL to itself, until a checkpoint or the like flushes it.
+  const reasonBesideUnflushed = async () => {
+    if (replica().behindBytes === 0)
+      await other.query("INSERT INTO stable_notes SELECT 'bob' FROM generate_series(1, $1)", [rows])
+    const session = db.session()
+    await session.query('SELECT * FROM stable_notes /* tidemark: replica */')
+    return replica().behindBytes! > 0 && replica().stalenessMs! > 1_500 && session.lastOutcome?.reason
+  }
+  await expect.poll(reasonBesideUnflushed).toBe('replicas-off')
 })

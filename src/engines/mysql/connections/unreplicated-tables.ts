@@ -38,6 +38,8 @@ const MAX_WORDS = 10_000
 type Context = Pick<CodeWatchContext, 'onPrimary'> & { readonly clock: Clock; readonly log: OperatorLog }
 
 export class UnreplicatedTables {
+  /** What would show the filters that a node has hidden. */
+  missingPrivileges: string | undefined
   readonly #context: Context
   readonly #filters = new Map<string, Filter>()
   readonly #unlogged = new Set<string>()
@@ -103,6 +105,7 @@ export class UnreplicatedTables {
     if (this.#shown.has(`${node.role} ${node.id}`)) this.#hiding.delete(node)
     else {
       this.#hiding.add(node)
+      this.missingPrivileges = privilegesForFilters(server)
       this.#context.log.once('hidden-filters', hiddenFilters(server))
     }
 

@@ -20,6 +20,8 @@ export interface Classified {
   readonly usesClock: boolean
   /** Whether it may read a table that replicas lack rows of. Default false. */
   readonly isUnreplicated?: boolean
+  /** See `SqlClassified`. */
+  readonly lacksReplica?: boolean
   /** See `OrderFacts`. The text does not show whether an unreplicated table is the only one that it reads. */
   readonly showsReplicatedRows?: boolean
   /** Why such a statement needs the primary. */

@@ -22,6 +22,7 @@ export function primaryReasonOf(
   const { kind, readOnly, hint, isSkimmed } = classified.statement
   if (options.side === 'primary') return 'primary-pool'
   if (kind === 'begin' && !readOnly) return /\bonly\b/i.test(text) && /\bserializable\b/i.test(text) ? 'isolation' : 'transaction'
+  if (classified.lacksReplica) return 'no-replica'
   if (options.on === 'primary' || hint === 'primary') return 'requested'
   if (scope === 'primary') return 'no-session'
   if (isSkimmed) return 'not-understood'
