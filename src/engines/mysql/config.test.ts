@@ -117,3 +117,9 @@ test('an old driver is refused, with the version that is needed', () => {
   for (const old of ['3.9.0', '3.26.6']) expect(() => checkedDriver(ofVersion(old))).toThrow('npm install mysql2@latest')
   for (const good of ['3.27.0', '3.100.0', '4.0.0']) expect(() => checkedDriver(ofVersion(good))).not.toThrow()
 })
+
+test('servers must convert values by the same code', () => {
+  const casting = (host: string) => ({ config: { host, typeCast: (field: { string(): unknown }) => field.string() } })
+  expect(() => specsOf({ primary: casting('one'), replicas: 'mysql://two' })).toThrow(`differ in mysql2's option "typeCast"`)
+  expect(specsOf({ primary: casting('one'), replicas: [casting('two')] })).toHaveLength(2)
+})

@@ -257,3 +257,27 @@ describe('directUrl', () => {
     expect(open).not.toThrow(/s3cret/)
   })
 })
+
+describe('the option types', () => {
+  function poolOf(connectionString: string, oid?: number) {
+    const types = new pg.TypeOverrides()
+    if (oid !== undefined) types.setTypeParser(oid, text => Number(text))
+    return { pool: new pg.Pool({ connectionString, types }) }
+  }
+
+  test.each([
+    ['a pool without the parser', poolOf(PRIMARY, 20), poolOf(ONE), 20],
+    ['a URL', poolOf(PRIMARY, 20), ONE, 20],
+    ['a parser for an enum', PRIMARY, poolOf(ONE, 70_000), 70_000],
+    ['a server’s own config', PRIMARY, { config: { host: 'db-1', types: { getTypeParser: () => Number } } }, 0],
+  ])('is refused if it differs: %s', (_, primary, replica, oid) => {
+    const message = `differ in pg's option "types", for the type with OID ${oid},`
+    expect(() => nodeSpecs({ primary, replicas: [replica] })).toThrow(message)
+    expect(() => joiningSpec(replica, { primary })).toThrow(message)
+  })
+
+  test('may be built anew for each pool, or change nothing', () => {
+    expect(namesOf({ primary: poolOf(PRIMARY, 20), replicas: [poolOf(ONE, 20)] })).toHaveLength(2)
+    expect(namesOf({ primary: poolOf(PRIMARY), replicas: [ONE] })).toHaveLength(2)
+  })
+})

@@ -4,6 +4,7 @@ import { ConfigurationError } from '../../core/support/errors.js'
 import { ANYTHING, FLAG, having, object } from '../../core/support/kinds.js'
 import { checkOptions, type Kinds } from '../../core/support/options.js'
 import { MONITOR_OPTIONS, NODES, SQL_OPTIONS, unquoted } from '../sql/config.js'
+import { HAS_READERS } from '../sql/connections/separate-pools.js'
 import { type Addressing, inDirectUrl, joiningServer, type Server, serversIn, serversOf, toOptions } from '../sql/node-specs.js'
 import type { NodeAddress, NodeOptions, PostgresNodeSpec, TidemarkConfig } from './config.js'
 import { checkDriver } from './driver/check-driver.js'
@@ -11,6 +12,7 @@ import { checkTls } from './driver/check-tls.js'
 import { copyOf, destinationOf, withUser } from './driver/client-config.js'
 import { directConfigOf } from './driver/direct-config.js'
 import { type Driver, requireDriver } from './driver/driver.js'
+import { differingType } from './driver/same-parsers.js'
 import { refusePoolOptions } from './pool-options.js'
 import { splitUrls } from './split-urls.js'
 
@@ -38,12 +40,24 @@ export function nodeSpecs(config: TidemarkConfig, driver: Driver = requireDriver
     return own
   }
   checkDriver(driver.Client, 'this process')
-  return serversOf(config, addressingOf(config, driver)).map(server => specOf(server, config, driver))
+  const specs = serversOf(config, addressingOf(config, driver)).map(server => specOf(server, config, driver))
+  for (const spec of specs) checkSameTypes(spec, specs[0]!, config, driver)
+  return specs
+}
+
+function checkSameTypes(one: PostgresNodeSpec, other: PostgresNodeSpec, { pool = {} }: TidemarkConfig, driver: Driver): void {
+  const oid = HAS_READERS in pool ? undefined : differingType(one.clientConfig, other.clientConfig, driver)
+  if (oid === undefined) return
+  throw new ConfigurationError(
+    `${other.id} and ${one.id} differ in pg's option "types", for the type with OID ${oid}, so their results would differ. Give all servers the same types`,
+  )
 }
 
 /** Checks the address of a node that the application adds while it runs. Throws {@link ConfigurationError}. */
 export function joiningSpec(address: NodeAddress, config: TidemarkConfig, driver: Driver = requireDriver()): PostgresNodeSpec {
-  return specOf(joiningServer(address, addressingOf(config, driver)), config, driver)
+  const spec = specOf(joiningServer(address, addressingOf(config, driver)), config, driver)
+  checkSameTypes(spec, nodeSpecs(config, driver)[0]!, config, driver)
+  return spec
 }
 
 /** Returns the configuration of one region, as if there were no other regions. Throws {@link ConfigurationError}. */

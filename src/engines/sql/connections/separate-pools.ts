@@ -12,6 +12,9 @@ import { sideOfNode } from '../options/side-of-node.js'
 /** A pool option of the adapters: the driver's options for the read pool, while no replica supplies them. */
 export const READER_OPTIONS = Symbol("the read pool's options")
 
+/** A pool option of the adapters: the replicas' options are those of readers, which may convert values in their own way. */
+export const HAS_READERS = Symbol('the replicas are those of readers')
+
 /** A property, and no `WeakMap`, because listeners may get an object that inherits from the driver's connection. */
 const OWNER = Symbol('separate pool')
 

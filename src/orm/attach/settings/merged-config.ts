@@ -1,6 +1,6 @@
 import { isObject } from '../../../core/support/describe-value.js'
 import { ConfigurationError } from '../../../core/support/errors.js'
-import { READER_OPTIONS } from '../../../engines/sql/connections/separate-pools.js'
+import { HAS_READERS, READER_OPTIONS } from '../../../engines/sql/connections/separate-pools.js'
 import { REPLACES_READ_POOL } from '../../../engines/sql/pool/read-pool.js'
 import type { AttachOptions } from '../contract/options.js'
 import type { DriverOptions, OrmSettings } from '../contract/orm-engine.js'
@@ -53,6 +53,7 @@ export function ownPoolOptions(settings: OrmSettings, limitsOf: LimitsOf, option
 function forReadPool(settings: OrmSettings, limitsOf: LimitsOf, options: AttachOptions): DriverOptions {
   const { onlyReader, replicas } = settings
   if (onlyReader !== undefined) return { [READER_OPTIONS]: ownPoolOptions(onlyReader, limitsOf, options) }
+  if (settings.readers !== undefined) return { [HAS_READERS]: true }
   return replicas.length > 0 && !keepsRouting(options) ? { [REPLACES_READ_POOL]: true } : {}
 }
 
