@@ -14,6 +14,10 @@ const REPLICA = 'replica-1'
 const SCHEMA = [
   ...['plain', 'logins', 'quiet'].map(name => `CREATE TABLE ${name} (id int)`),
   'CREATE VIEW recent AS SELECT id FROM logins',
+  'CREATE TABLE users (id int PRIMARY KEY)',
+  'CREATE TABLE posts (id int PRIMARY KEY, FOREIGN KEY (id) REFERENCES users (id) ON DELETE CASCADE)',
+  'CREATE TABLE likes (post int, FOREIGN KEY (post) REFERENCES posts (id) ON DELETE SET NULL)',
+  'CREATE TABLE bills (payer int, FOREIGN KEY (payer) REFERENCES users (id))',
   'CREATE USER modest',
   'GRANT SELECT, INSERT, TRIGGER ON app.* TO modest',
   'CREATE USER watcher',
@@ -117,6 +121,20 @@ describeEachFlavor('tables that replicas lack', flavor => {
     await ignore('')
     expect(await counted(db, 'logins')).toEqual([1, 'primary'])
     expect(await cluster.query(REPLICA, 'SELECT * FROM logins')).toEqual([])
+  })
+
+  test('a filter also hides the cascades from its table', async () => {
+    await runAll(cluster, 'primary', ...['users', 'posts', 'likes'].map(table => `INSERT INTO ${table} VALUES (1)`))
+    await cluster.caughtUp()
+    await ignore('app.users')
+    onTestFinished(() => ignore(''))
+    await cluster.query('primary', 'DELETE FROM users')
+
+    const { db, log } = await open(cluster)
+    expect(await counted(db, 'posts')).toEqual([0, 'primary'])
+    expect(await counted(db, 'likes WHERE post = 1')).toEqual([0, 'primary'])
+    expect(await counted(db, 'bills')).toEqual([0, REPLICA])
+    expect(log).toContainEqual(expect.stringMatching(/posts, likes.*foreign key/))
   })
 
   test('the filter of the primary’s binary log', async () => {

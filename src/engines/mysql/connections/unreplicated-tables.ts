@@ -4,6 +4,7 @@
  * - A filter of a replica, or of the primary's binary log, drops their changes.
  * - This process has written them with `sql_log_bin` off.
  * - They are MEMORY tables, which a restart of a replica empties.
+ * - A foreign key passes the changes of such a table on to them.
  *
  * A view counts as soon as any table does, since its definition may be hidden. A name never leaves the list: when a
  * filter is removed, the rows that it has dropped stay away.
@@ -15,6 +16,7 @@ import { describeError } from '../../../core/support/describe-error.js'
 import { inBackground } from '../../../core/support/in-background.js'
 import { settleWithin } from '../../../core/support/settle-within.js'
 import { stopwatch } from '../../../core/support/stopwatch.js'
+import { type Cascade, queryCascades } from '../server/cascades.js'
 import { describeFilter, type Filter, mayDrop, privilegesForFilters } from '../server/filters.js'
 import { isOn, type Row, tablesQuery } from '../server/internal-queries.js'
 import type { Statement } from '../statement/statement.js'
@@ -44,6 +46,7 @@ export class UnreplicatedTables {
   readonly #filters = new Map<string, Filter>()
   readonly #unlogged = new Set<string>()
   readonly #names = new Set<string>()
+  readonly #views = new Set<string>()
   /** The nodes and roles for which some user was shown the filters. */
   readonly #shown = new Set<string>()
   readonly #hiding = new WeakSet<Node>()
@@ -80,6 +83,11 @@ export class UnreplicatedTables {
   areReadBy({ words }: Statement): boolean {
     if (!this.exist) return false
     return this.#isAnyTable || (words?.some(word => this.#names.has(word)) ?? true)
+  }
+
+  /** Whether the statement names a view of any list so far. */
+  namesView({ words }: Statement): boolean {
+    return this.#views.size > 0 && (words?.some(word => this.#views.has(word)) ?? true)
   }
 
   /** Whether the node has shown its filters to none of our users, so that replicas may lack any table. */
@@ -153,7 +161,8 @@ export class UnreplicatedTables {
     try {
       await onPrimary(async (query, { db }) => {
         const [queriedAt, reasons] = [clock.now(), this.#reasons]
-        this.#add(await query(tablesQuery(reasons > 0)), db ?? '')
+        const tables = await query(tablesQuery(reasons > 0))
+        this.#add(tables, reasons > 0 ? await queryCascades(query) : [], db ?? '')
         this.#listedReasons = reasons
         this.#hasListed = true
         this.#failures = 0
@@ -169,7 +178,7 @@ export class UnreplicatedTables {
     }
   }
 
-  #add(tables: readonly Row[], database: string): void {
+  #add(tables: readonly Row[], cascades: readonly Cascade[], database: string): void {
     const filterOf = (schema: string, table?: string) =>
       [...this.#filters].find(([, filter]) => mayDrop(filter, database, schema, table))?.[0]
     const lacking = new Map<string, string[]>()
@@ -179,8 +188,12 @@ export class UnreplicatedTables {
       if (reason !== undefined) lacking.set(reason, [...(lacking.get(reason) ?? []).slice(0, 5), `${db}.${name}`])
     }
 
+    const children = this.#addChildren(cascades, ({ parentSchema, parent }) => filterOf(parentSchema, parent) !== undefined)
+    if (children.length > 0) lacking.set(BY_CASCADE, children)
+
     const hasTables = this.#names.size > 0
     for (const { db, name } of tables.filter(({ is_view }) => isOn(is_view))) {
+      this.#views.add(name!.toLowerCase())
       // The view may read a table that the user does not see.
       if (hasTables || filterOf(db!) !== undefined) this.#names.add(name!.toLowerCase())
     }
@@ -193,9 +206,22 @@ export class UnreplicatedTables {
       )
     }
   }
+
+  /** Adds the tables that cascades reach from a listed table, or from a filtered one that the user does not see. Returns them. */
+  #addChildren(cascades: readonly Cascade[], hasFilteredParent: (cascade: Cascade) => boolean): string[] {
+    const childrenOf = Map.groupBy(cascades, ({ parent }) => parent.toLowerCase())
+    const tables = new Set([...this.#names, ...cascades.filter(hasFilteredParent).map(({ child }) => child)])
+    // The loop also visits the tables that it adds.
+    for (const table of tables) for (const { child } of childrenOf.get(table) ?? []) tables.add(child)
+
+    const added = [...tables.difference(this.#names)]
+    for (const name of added) this.#names.add(name)
+    return added
+  }
 }
 
 const IN_MEMORY = 'a restart of a replica empties MEMORY tables'
+const BY_CASCADE = 'a foreign key changes them along with a table whose changes a replica lacks'
 const NO_LIST = 'the primary serves all reads, because it does not list the tables that replicas may lack'
 const ALL_UNLOGGED =
   'the primary serves all reads of this process, because it cannot tell which tables were written with sql_log_bin off'
