@@ -40,6 +40,8 @@ export interface Statement {
   readonly showsReplication?: boolean | undefined
   /** Whether the text has MATCH. Each server builds its full-text indexes with stopwords that it does not report. Default false. */
   readonly searchesText?: boolean | undefined
+  /** Whether the text has CONVERT_TZ(), which may read the server's time zone tables. Default false. */
+  readonly convertsTime?: boolean | undefined
   readonly state: StateUse
   /** Whether the text itself shows that it leaves state. With a stored function, for example, that is only possible. */
   readonly leavesState: boolean

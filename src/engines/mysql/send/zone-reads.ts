@@ -1,0 +1,48 @@
+/** Keeps the statements that may convert a time on the primary, unless the replicas have its zones (`connections/time-zones.ts`). */
+import type { StatementOptions } from '../../sql/options/query-options.js'
+import type { TimeZones } from '../connections/time-zones.js'
+import type { Classified, Statement } from '../statement/index.js'
+
+const OTHER_ZONES = 'it may convert a time, and the replicas may have other time zone tables'
+
+/** Once it has read on a replica, a transaction could not move for what that replica lacks. */
+export function beginningOnPrimary(classified: Classified): Classified {
+  return { ...classified, statement: { ...classified.statement, hint: 'primary' } }
+}
+
+export class ZoneReads {
+  readonly #zones: TimeZones
+  readonly #namesView: (statement: Statement) => boolean
+
+  constructor(zones: TimeZones, namesView: (statement: Statement) => boolean) {
+    this.#zones = zones
+    this.#namesView = namesView
+  }
+
+  /** Returns a promise if the statement should wait for the servers' zones. It never rejects. */
+  readyFor({ standby, statement }: Classified, options: StatementOptions | undefined): Promise<void> | undefined {
+    return standby && this.#mayConvert(statement, options) ? this.#zones.refresh() : undefined
+  }
+
+  classify(classified: Classified, options: StatementOptions | undefined): Classified {
+    const { statement, standby } = classified
+    const isBegin = statement.kind === 'begin'
+    if (!(standby || isBegin) || !this.#mayConvert(statement, options)) return classified
+
+    const zones = this.#zones.compare()
+    if (isBegin) return zones === 'different' ? beginningOnPrimary(classified) : classified
+    if (zones === 'same') return classified
+
+    // A transaction that cannot leave its replica fails only for a result that is likely to be wrong.
+    const isUnreplicated = zones === 'different' && statement.convertsTime === true
+    return { ...classified, standby: false, forced: false, isUnreplicated, reason: OTHER_ZONES }
+  }
+
+  /** Most views and transactions convert nothing, so the application can still choose a replica for them. */
+  #mayConvert(statement: Statement, options: StatementOptions | undefined): boolean {
+    if (statement.convertsTime) return true
+
+    const isChosen = options?.side === 'replica' || (options?.on ?? statement.hint) === 'replica'
+    return !isChosen && (statement.kind === 'begin' || this.#namesView(statement))
+  }
+}
