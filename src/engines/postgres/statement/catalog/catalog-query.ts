@@ -2,7 +2,7 @@
 
 import { type SearchPath, searchPath } from '../text/search-path.js'
 import { catalogSettings, EVERY, literal, type NameList, nameTables } from './name-list.js'
-import { REMOTE, SEQUENCE, UNLOGGED } from './obstacles.js'
+import { FOREIGN, REMOTE, SEQUENCE, UNLOGGED } from './obstacles.js'
 import { familyFacts, type ScopeKind, scopeFacts } from './scope-query.js'
 
 /** Runs a text of several statements on a server, and resolves to the rows of the last one. */
@@ -146,7 +146,7 @@ tree(root, oid) as (
   select oid, oid from rels union select t.root, i.inhrelid from tree t join pg_inherits i on i.inhparent = t.oid
 ),
 unreadable(oid, obstacle) as (
-  select distinct t.root, case relkind when 'f' then 'is a foreign table' when 'S' then '${SEQUENCE}' else '${UNLOGGED}' end
+  select distinct t.root, case relkind when 'f' then '${FOREIGN}' when 'S' then '${SEQUENCE}' else '${UNLOGGED}' end
   from tree t, lateral (select relkind, relpersistence from pg_class where oid = t.oid offset 0) c
   where relkind in ('f', 'S') or relpersistence = 'u'
 ),

@@ -1,12 +1,12 @@
 /** What Tidemark knows of PostgreSQL's catalog. Finds the functions, operators, tables and types that a statement names. */
 import { analyse } from '../text/analyse.js'
-import { HARMLESS, isOfOneServer, isPrimaryOnly, KNOWN_READS } from '../text/builtins.js'
+import { KNOWN_READS } from '../text/builtins.js'
 import { Schemas, type SearchPath } from '../text/search-path.js'
 import type { Name, Statement } from '../text/statement.js'
 import type { CatalogRow } from './catalog-query.js'
 import { Effects } from './effects.js'
 import { NameList } from './name-list.js'
-import { isAboutOneServer, ONE_SERVER, REMOTE } from './obstacles.js'
+import { isAboutOneServer, ownObstacle, REMOTE } from './obstacles.js'
 import { ScopeFacts } from './scope-facts.js'
 import type { ScopeKind } from './scope-query.js'
 
@@ -206,13 +206,9 @@ export const emptyCatalog: Catalog = buildCatalog([
   { kind: 'scope-every', schema: 'pg_catalog', name: 'the catalog', obstacle: 'is not known yet', uses: null },
 ])
 
-function obstacleOf({ kind, schema, name, obstacle, body }: CatalogRow, effects: Effects): string | undefined {
-  const byBody = body ? effects.obstacleIn(body) : undefined
-  const found = byBody === REMOTE ? byBody : (obstacle ?? byBody)
-  if (kind !== 'function') return found
-  if (isOfOneServer(schema, name)) return ONE_SERVER
-  if (isPrimaryOnly(name)) return 'is for the primary only'
-  return schema === 'pg_catalog' && HARMLESS.has(name) ? undefined : found
+function obstacleOf(row: CatalogRow, effects: Effects): string | undefined {
+  const byBody = row.body ? effects.obstacleIn(row.body) : undefined
+  return byBody === REMOTE ? byBody : (ownObstacle(row) ?? byBody)
 }
 
 function entryOf(row: CatalogRow, effects: Effects): CatalogEntry {

@@ -13,17 +13,17 @@ import { tokens } from '../text/parser.js'
 import { ANY_USE } from '../text/session-use.js'
 import type { CatalogRow } from './catalog-query.js'
 import { EVERY, NameList } from './name-list.js'
-import { READS_UNLOGGED, REMOTE, UNLOGGED } from './obstacles.js'
+import { isAboutOneServer, ownObstacle, REMOTE } from './obstacles.js'
 import { type SourceUse, sourceUse } from './source-use.js'
 import { nameOf } from './token-names.js'
 
 const ACTS = 'is volatile, whatever its label says'
 export const UNREAD = 'runs code that is too long to scan, or cannot be scanned'
 /** The worst one first. */
-const OBSTACLES = [REMOTE, ACTS, UNREAD, READS_UNLOGGED]
+const OBSTACLES = [REMOTE, ACTS, UNREAD]
 
 /** Built-in functions that write, lock, leave state on the connection, or return facts about it. */
-const ACTING = String.raw`set_config|nextval|setval|currval|lastval|pg_backend_pid|pg_notify|lo_\w+|pg_(try_)?advisory_xact_lock\w*`
+const ACTING = String.raw`set_config|nextval|setval|currval|lastval|pg_(backend_pid|cursor|prepared_statement|listening_channels)|pg_notify|lo_\w+|pg_(try_)?advisory_xact_lock\w*`
 /** Words that run SQL which they get as a text. */
 const HIDING = String.raw`execute|\w+_to_xml\w*|crosstab\w*|connectby|xpath_table`
 const ACTING_WORD = new RegExp(`^(${ACTING}|${HIDING}|${[...STATEFUL].join('|')})$`)
@@ -115,11 +115,13 @@ export class Effects {
   }
 
   /** Adds an object's own obstacles to `found`, and the objects that it names to `keys`. */
-  #visit({ kind, name, obstacle, uses, body }: CatalogRow, found: Set<string>, keys: Set<string>): void {
+  #visit(row: CatalogRow, found: Set<string>, keys: Set<string>): void {
+    const { kind, name, uses, body } = row
     if (kind === 'attribute') keys.add(`call ${name}`)
 
-    if (obstacle === UNLOGGED) found.add(READS_UNLOGGED)
-    else if (obstacle !== null && body) found.add(obstacle === REMOTE ? REMOTE : ACTS)
+    // What code only reads is for `reached-use.ts`.
+    const obstacle = kind === 'function' || body ? ownObstacle(row) : undefined
+    if (obstacle !== undefined && !isAboutOneServer(obstacle)) found.add(obstacle === REMOTE ? REMOTE : ACTS)
 
     for (const code of [this.#scan(uses ?? ''), this.#scan(body ?? '')]) {
       for (const each of code.obstacles) found.add(each)

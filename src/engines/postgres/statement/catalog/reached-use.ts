@@ -1,11 +1,11 @@
 /**
- * Finds out what a statement does with its session, together with all code that it reaches: views, policies,
+ * Finds out what a statement depends on and does with its session, together with all code that it reaches: views, policies,
  * functions, operators, casts, domains, defaults, checks and triggers, and whatever those reach.
  *
- * A name stands for all objects that have it, in every schema. So the answer holds for every `search_path`. Code that
- * is not followed counts as everything: dynamic SQL, DDL, procedures, rules, a write to a view, and other languages
- * than SQL and PL/pgSQL. A function in C is trusted to read only its extension's settings, and to leave nothing unless it
- * is volatile.
+ * A name without a schema stands for all objects that have it, so the answer holds for every `search_path` unless the
+ * catalog is for one path. Code that is not followed counts as everything: dynamic SQL, DDL, procedures, rules, a write to
+ * a view, and other languages than SQL and PL/pgSQL. A function in C is trusted to read only its extension's settings, and
+ * to leave nothing unless it is volatile.
  */
 import { isDeepStrictEqual } from 'node:util'
 import {
@@ -16,15 +16,17 @@ import {
   leavesMore,
   NO_USE,
   type SessionUse,
+  showingLocal,
   USES_START_TIME,
 } from '../text/session-use.js'
-import type { Statement } from '../text/statement.js'
+import type { Name, Statement } from '../text/statement.js'
 import type { Catalog } from './catalog.js'
 import type { CatalogRow } from './catalog-query.js'
 import { RUNS_UNSEEN_SQL } from './effects.js'
 import { Inspection } from './inspection.js'
 import { isPlainLibrary } from './libraries.js'
 import { EVERY } from './name-list.js'
+import { hasLocalRows } from './obstacles.js'
 import { changedBy } from './table-scopes.js'
 
 /** `mayLock`: whether the statement may lock rows. PostgreSQL then also applies the policies for UPDATE. */
@@ -49,6 +51,9 @@ export function leavesMoreThan(catalog: Catalog, earlier: Catalog): boolean {
   return [...earlier.effects.keysOfCode].some(key => hasChanged(key) && leavesMore(useBy(catalog, key), useBy(earlier, key)))
 }
 
+/** In a key, this character separates a name from the only schema that is meant. No name can contain it. */
+const IN_SCHEMA = '\0'
+
 class Walk {
   readonly #catalog: Catalog
   readonly #mayLock: boolean
@@ -63,9 +68,10 @@ class Walk {
 
   addNames({ functions, operators, relations, types, attributes, fields, targets }: Statement): void {
     const called = attributes.filter(name => this.#catalog.effects.rowsOf(`attribute ${name}`).length > 0)
-    for (const { name } of functions) this.#keys.add(`call ${name}`)
+    for (const name of functions) this.#addName('call', 'function', name)
+    for (const name of relations) this.#addName('word', 'relation', name)
     for (const name of [...called, ...fields]) this.#keys.add(`field ${name}`).add(`word ${name}`)
-    for (const { name } of [...functions, ...operators, ...relations, ...types]) this.#keys.add(`word ${name}`)
+    for (const { name } of [...functions, ...operators, ...types]) this.#keys.add(`word ${name}`)
     for (const { name, inserts } of targets) this.#keys.add(`${inserts ? 'insert' : 'write'} ${name}`)
     if (this.#keys.size > 0) this.#keys.add(`every ${EVERY}`)
   }
@@ -74,9 +80,18 @@ class Walk {
     // The loop also visits keys that are added during the loop.
     for (const key of this.#keys) {
       const at = key.indexOf(' ')
-      for (const row of this.#rowsOf(key.slice(0, at), key.slice(at + 1))) this.#addRow(row)
+      const [name = '', schema] = key.slice(at + 1).split(IN_SCHEMA)
+      const rows = this.#rowsOf(key.slice(0, at), name)
+      for (const row of rows) if (schema === undefined || row.schema === schema) this.#addRow(row)
     }
     return this.#use
+  }
+
+  #addName(way: string, kind: 'function' | 'relation', name: Name): void {
+    const isNarrowed = name.schema !== undefined || this.#catalog.isOnPath
+    const meant = isNarrowed ? this.#catalog.find(kind, name) : []
+    if (meant.length === 0) this.#keys.add(`${way} ${name.name}`)
+    for (const { schema } of meant) this.#keys.add(`${way} ${name.name}${IN_SCHEMA}${schema}`)
   }
 
   #rowsOf(way: string, name: string): readonly CatalogRow[] {
@@ -96,10 +111,11 @@ class Walk {
     return effects.rowsOf(`call ${name}`).filter(({ least, most }) => (least ?? 0) <= 1 && (most ?? 1) >= 1)
   }
 
-  #addRow({ kind, obstacle, uses, body, library, unread }: CatalogRow): void {
+  #addRow({ kind, schema, name, obstacle, uses, body, library, unread }: CatalogRow): void {
     const { effects } = this.#catalog
     const isPlain = library != null && isPlainLibrary(library)
     const isUnfollowedWrite = (kind === 'scope-target' || kind === 'scope-view') && obstacle !== null && body == null
+    if (kind === 'relation' && hasLocalRows(obstacle)) this.#add(showingLocal(`${schema}.${name}`))
     if (unread === 'language' || isUnfollowedWrite) this.#add(ANY_USE)
     if (unread === 'volatile' && !isPlain) this.#add({ ...ANY_USE, readsSettings: [] })
     if (library != null && !isPlain) this.#add({ ...NO_USE, readsSettings: effects.libraries.get(library) ?? 'any' })

@@ -2,7 +2,7 @@
  * Finds out from the tokens of an SQL or PL/pgSQL function what it does with its session, and which objects it names.
  * A word that is found by accident makes the answer worse, never better.
  */
-import { useOfFunction, useOfString } from '../text/dependencies.js'
+import { useOfColumn, useOfFunction, useOfString, useOfWholeRow } from '../text/dependencies.js'
 import {
   ANY_USE,
   changing,
@@ -92,7 +92,11 @@ function useOfName(name: string, tokens: readonly string[], at: number): Session
   if (name === 'set_config') return changing(firstArgument(tokens, at))
   if (name.startsWith('pg_temp')) return LEAVES_ANYTHING
   // `age` is a common name for a column.
-  return name === 'age' && tokens[at + 1] !== '(' ? NO_USE : useOfFunction(name)
+  if (name === 'age' && tokens[at + 1] !== '(') return NO_USE
+
+  const ofRow = useOfWholeRow(name)
+  if (ofRow !== NO_USE) return tokens.some((token, index) => token === '*' && tokens[index - 1] !== '(') ? ofRow : NO_USE
+  return joined(useOfFunction(name), useOfColumn(name))
 }
 
 /** The name of a setting, if the function at `at` is called with a plain string as its first argument. */

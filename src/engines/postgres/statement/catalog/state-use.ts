@@ -15,7 +15,7 @@
 import type { Statement } from '../text/statement.js'
 import type { Catalog, CatalogEntry } from './catalog.js'
 import { Inspection } from './inspection.js'
-import { READS_UNLOGGED, SEQUENCE, UNLOGGED } from './obstacles.js'
+import { SEQUENCE, UNLOGGED } from './obstacles.js'
 import { reachesCode } from './reaches-code.js'
 
 /**
@@ -48,6 +48,6 @@ const SETTINGS = 'pg_settings'
  * may not be used on a standby, but leave nothing on a connection. `stateUse` checks for `nextval` separately.
  */
 function aboutState({ schema, obstacle }: CatalogEntry, _kind: string, name: string): string | undefined {
-  const isHarmless = obstacle === UNLOGGED || obstacle === READS_UNLOGGED || obstacle === SEQUENCE
+  const isHarmless = obstacle === UNLOGGED || obstacle === SEQUENCE
   return isHarmless || (schema === 'pg_catalog' && name === NEXTVAL) ? undefined : obstacle
 }

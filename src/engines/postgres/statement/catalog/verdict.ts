@@ -4,6 +4,7 @@ import type { Statement } from '../text/statement.js'
 import type { Catalog } from './catalog.js'
 import { Inspection, type Objection } from './inspection.js'
 import { isAboutOneServer, REMOTE } from './obstacles.js'
+import { reachedUse } from './reached-use.js'
 
 /** Whether an SQL text may run on a hot standby, as far as its parse tree and the catalog can tell. */
 export interface StandbyVerdict {
@@ -46,7 +47,10 @@ export function standbyVerdict(statement: Statement, catalog: Catalog): StandbyV
   if (catalog.obstacle !== undefined) return refusal(catalog.obstacle)
   const { obstacle, unknown } = new Inspection(statement, catalog).inspect()
   if (obstacle !== undefined) return refusal(obstacle)
-  return unknown === undefined ? ALLOWED : { allowed: false, reason: unknown, unknown: true }
+  if (unknown !== undefined) return { allowed: false, reason: unknown, unknown: true }
+
+  const { localName } = reachedUse(statement, catalog, false)
+  return localName === undefined ? ALLOWED : refusal(`it may read ${localName}, of which each server has its own version`)
 }
 
 /** Whether an SQL text certainly writes nothing, on any server. Ignores hints such as `tidemark: replica`. */

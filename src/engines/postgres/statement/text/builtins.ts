@@ -36,9 +36,8 @@ export const HARMLESS: ReadonlySet<string> = new Set(
     'random random_normal array_shuffle array_sample gen_random_uuid uuidv4 uuidv7',
     'clock_timestamp timeofday current_query pg_sleep pg_sleep_for pg_sleep_until',
     ...OF_RECOVERY,
-    // sizes and shapes of relations: the same on a physical standby
-    'pg_relation_size pg_table_size pg_indexes_size pg_total_relation_size pg_database_size pg_tablespace_size',
-    'pg_partition_tree pg_partition_ancestors pg_collation_actual_version',
+    // shapes of relations: the same on a physical standby
+    'pg_partition_tree pg_partition_ancestors',
     // changes a setting for one transaction (`Statement.leavesState` covers its other form)
     'set_config',
   ].flatMap(words),
@@ -64,28 +63,7 @@ const PRIMARY_ONLY: ReadonlySet<string> = new Set(
   ].flatMap(words),
 )
 
-/** Functions that only read, but return a different result on each server. So they run on the primary. */
-const OF_ONE_SERVER: ReadonlySet<string> = new Set(
-  [
-    // a standby does not know which transactions are in progress, and its own have no id
-    'pg_current_snapshot txid_current_snapshot pg_current_xact_id_if_assigned txid_current_if_assigned',
-    // only useful together with `pg_cancel_backend` and the like, on the same server
-    'pg_backend_pid',
-    // the connection's own cursors, prepared statements and channels
-    'pg_cursor pg_prepared_statement pg_listening_channels',
-    // the server's settings, slots, files and start time
-    'pg_show_all_settings pg_get_replication_slots pg_config pg_available_extensions pg_available_extension_versions',
-    'pg_extension_update_paths pg_postmaster_start_time pg_conf_load_time',
-  ].flatMap(words),
-)
-
-/** The functions behind `pg_stat_activity` and similar views. */
-const isActivity = (name: string) => name.startsWith('pg_stat_')
-
-export const isOfOneServer = (schema: string, name: string): boolean =>
-  schema === 'pg_catalog' && (OF_ONE_SERVER.has(name) || isActivity(name))
-
-export const isPrimaryOnly = (name: string): boolean => PRIMARY_ONLY.has(name) || isActivity(name)
+export const isPrimaryOnly = (name: string): boolean => PRIMARY_ONLY.has(name) || name.startsWith('pg_stat_')
 
 /**
  * These functions convert a literal to the type of another argument. If that type is a domain, or contains one, the
@@ -150,6 +128,6 @@ export const SCOPE_HARMLESS: ReadonlySet<string> = new Set(
  */
 export const SCOPE_WRITING: ReadonlySet<string> = new Set(words('nextval currval lastval'))
 
-function words(line: string): string[] {
+export function words(line: string): string[] {
   return line.split(' ')
 }

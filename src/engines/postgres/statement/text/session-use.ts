@@ -28,6 +28,8 @@ export interface SessionUse extends SequenceUse {
   readonly dependsOnTransaction: boolean
   /** Whether it may read the current time. */
   readonly usesClock: boolean
+  /** A name whose value each server has for itself, such as its locks or statistics. `undefined`: it reaches none. */
+  readonly localName: string | undefined
 }
 
 export const NO_USE: SessionUse = Object.freeze({
@@ -35,6 +37,7 @@ export const NO_USE: SessionUse = Object.freeze({
   leaves: 'nothing',
   dependsOnTransaction: false,
   usesClock: false,
+  localName: undefined,
   readsSequences: false,
   advancesSequences: false,
 })
@@ -43,6 +46,7 @@ export const ANY_USE: SessionUse = Object.freeze({
   leaves: 'anything',
   dependsOnTransaction: true,
   usesClock: true,
+  localName: undefined,
   readsSequences: true,
   advancesSequences: true,
 })
@@ -55,6 +59,8 @@ export const LEAVES_CURSOR = LEAVES_SETTINGS
 export const LEAVES_ANYTHING: SessionUse = Object.freeze({ ...NO_USE, leaves: 'anything' })
 export const ADVANCES_SEQUENCES: SessionUse = Object.freeze({ ...NO_USE, advancesSequences: true })
 export const READS_SEQUENCES: SessionUse = Object.freeze({ ...NO_USE, readsSequences: true })
+
+export const showingLocal = (localName: string): SessionUse => ({ ...NO_USE, localName })
 
 /** `name` is `undefined` if it is computed. */
 export const reading = (name: string | undefined): SessionUse => ({
@@ -90,6 +96,7 @@ export function joined(one: SessionUse, other: SessionUse): SessionUse {
     leaves: leavesMore(one, other) ? one.leaves : other.leaves,
     dependsOnTransaction: one.dependsOnTransaction || other.dependsOnTransaction,
     usesClock: one.usesClock || other.usesClock,
+    localName: one.localName ?? other.localName,
     readsSequences: one.readsSequences || other.readsSequences,
     advancesSequences: one.advancesSequences || other.advancesSequences,
   }

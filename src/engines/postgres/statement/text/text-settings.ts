@@ -1,6 +1,6 @@
-/** Finds the settings that a parsed SQL text reads and changes by itself, without the code that it reaches. */
+/** Finds what a parsed SQL text depends on and which settings it changes by itself, without the code that it reaches. */
 import { STATEFUL } from './builtins.js'
-import { useOfFunction, useOfString } from './dependencies.js'
+import { useOfColumn, useOfFunction, useOfString, useOfWholeRow } from './dependencies.js'
 import type { Fields } from './parser.js'
 import {
   changing,
@@ -20,7 +20,16 @@ export class TextSettings {
   readonly #sets: { readonly change: SettingChange; readonly at: number }[] = []
   /** How many of `#sets` belong to earlier statements. */
   #earlier = 0
-  use: SessionUse = NO_USE
+  /** The tables whose whole rows depend on something, by their aliases. */
+  readonly #tables = new Map<string, SessionUse>()
+  /** The names that may stand for a whole row. `*` stands for that of every table. */
+  readonly #wholeRows = new Set<string>()
+  #use: SessionUse = NO_USE
+
+  get use(): SessionUse {
+    const shown = [...this.#tables].filter(([alias]) => this.#wholeRows.has(alias) || this.#wholeRows.has('*'))
+    return shown.reduce((all, [, use]) => joined(all, use), this.#use)
+  }
 
   /** In the order of the text. */
   get sets(): SettingChange[] {
@@ -40,6 +49,8 @@ export class TextSettings {
 
   noteNode(node: Fields): void {
     if (node.funcname !== undefined) this.#noteCall(node)
+    if (node.fields !== undefined) this.#noteColumn(list(node.fields))
+    if (typeof node.relname === 'string') this.#noteTable(node.relname, node.alias)
     this.#add(useOfString(text(constant(node, 'sval'))))
     if (typeof node.op === 'string' && /^SVFOP_.*(DATE|TIME)/.test(node.op)) this.#add(USES_START_TIME)
   }
@@ -47,7 +58,19 @@ export class TextSettings {
   /** `(value).name` may call the function `name`. */
   noteField(name: string): void {
     if (name === 'current_setting') this.#add(reading(undefined))
-    this.#add(useOfFunction(name))
+    this.#add(joined(useOfFunction(name), useOfColumn(name)))
+  }
+
+  #noteColumn(parts: readonly unknown[]): void {
+    const names = strings(parts)
+    for (const name of names) this.#add(useOfColumn(name))
+    const endsWithStar = names.length < parts.length
+    if (endsWithStar || names.length === 1) this.#wholeRows.add(names.at(-1) ?? '*')
+  }
+
+  #noteTable(name: string, alias: unknown): void {
+    const use = useOfWholeRow(name)
+    if (use !== NO_USE) this.#tables.set(isFields(alias) ? text(alias.aliasname) : name, use)
   }
 
   #noteCall(call: Fields): void {
@@ -72,7 +95,7 @@ export class TextSettings {
   }
 
   #add(use: SessionUse): void {
-    this.use = joined(this.use, use)
+    this.#use = joined(this.#use, use)
   }
 }
 
