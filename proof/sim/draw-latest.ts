@@ -31,11 +31,12 @@ export function drawLatest(random: Random, drawn: Drawn, endMs: number): Drawn {
 function withLatest(random: Random, world: World): World {
   const isWhole = random.chance(0.4)
   const byTable = random.chance(0.5)
+  const latestByTable = byTable && (random.chance(0.6) ? 'on demand' : true)
   return {
     ...world,
-    summary: `${world.summary}; latest${isWhole ? ' for whole databases' : ''}${byTable ? ', by table' : ''}`,
+    summary: `${world.summary}; latest${isWhole ? ' for whole databases' : ''}${byTable ? ', by table' : ''}${latestByTable === 'on demand' ? ' on demand' : ''}`,
     latest: { byTable },
-    routers: world.routers.map(router => ({ ...router, isLatest: isWhole, latestByTable: byTable })),
+    routers: world.routers.map(router => ({ ...router, isLatest: isWhole, latestByTable })),
     devices: world.devices.map(device => (random.chance(isWhole ? 0.8 : 0.3) ? { ...device, guarantee: 'latest' } : device)),
   }
 }

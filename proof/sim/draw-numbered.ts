@@ -27,7 +27,7 @@ export function drawNumbered(seed: number, random: Random, drawn: Drawn): Drawn 
   const traits = [`numbered commits in ${numbered.domains} domains`, ...(numbered.gapChance > 0 ? ['gaps'] : [])]
   const world: World = {
     ...drawn.world,
-    summary: [summary.replace(', by table', ''), ...traits].join('; '),
+    summary: [summary.replace(/, by table( on demand)?/, ''), ...traits].join('; '),
     numbered,
     routers: routers.map(router => ({ ...router, latestByTable: false })),
     ...(latest && { latest: { byTable: false } }),

@@ -19,7 +19,7 @@ export interface Focus {
   readonly monotonic?: boolean
   /** Whether there is a token store. */
   readonly store?: boolean
-  /** Some reads have the guarantee `latest`. `by table`: with that option. `plain`: without it. */
+  /** Some reads have the guarantee `latest`. `by table`: routers may read the log. `plain`: they may not. */
   readonly latest?: 'plain' | 'by table'
   /** Some requests are pages (`request-pages.ts`). */
   readonly pages?: true

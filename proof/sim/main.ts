@@ -14,7 +14,7 @@
  *   responses are lost, late or doubled.
  * - **Routers** with every preset, random ladders, write policies and balanced addresses.
  * - **Pages** of requests with sessions, whose reads must not go back in time, in every eighth seed.
- * - **`latest`**, in three seeds of ten, also by table and beside outside writers.
+ * - **`latest`**, in three seeds of ten, also by table (mostly on demand, as by default) and beside outside writers.
  * - **Commit wait**, in every fourth seed, with drifting clocks, stopped processes and
  *   rebuilt replicas.
  * - **Shared writes**, in every fourth seed: for users and objects, inside transactions, and with a store that forgets.

@@ -76,7 +76,8 @@ export interface RouterPlan {
   readonly readsHistory: boolean
   /** Whether `latest` is the guarantee of the whole database. Default false. */
   readonly isLatest?: boolean
-  readonly latestByTable?: boolean
+  /** `on demand`: the router may read the log, and the option has its default. Otherwise it may only with the option. */
+  readonly latestByTable?: boolean | 'on demand'
   readonly commitWaitMs?: number
 }
 

@@ -4,7 +4,7 @@ import { EXPIRY_MS, type ShownEntry } from '../../src/core/commit-wait/entry.js'
 import type { Backend, Connection } from './connection.js'
 import type { MarkTable } from './mark-table.js'
 import type { InternalQuery, KeptDecision } from './protocol.js'
-import { type AnyAnswer, type Row, ServerError, type Statement } from './protocol.js'
+import { type AnyAnswer, type Row, ServerError, type Snapshots, type Statement } from './protocol.js'
 import type { RowLocks } from './row-locks.js'
 import type { Origin, Version } from './wal.js'
 
@@ -36,7 +36,7 @@ interface BackendHost {
   serviceMs(kind: Statement['kind']): number
   commit(transaction: Transaction, done: () => void): void
   describe(kind: InternalQuery, committed?: readonly Version[]): AnyAnswer
-  readLog(from: bigint): AnyAnswer
+  readLog(from: bigint, snapshots: Snapshots): AnyAnswer
   decide(decision: KeptDecision): boolean
 }
 
@@ -140,7 +140,7 @@ export class ServerBackend implements Backend {
       case 'entries':
         return { others: this.#show(statement.text) }
       case 'log':
-        return this.#server.readLog(statement.from)
+        return this.#server.readLog(statement.from, statement.snapshots)
       default:
         return this.#server.describe(statement.kind, this.#committed)
     }

@@ -34,7 +34,7 @@ export type Statement =
   /** Asks what a read with the guarantee `latest` must see. The answer is a {@link LatestRow}. */
   | { readonly kind: 'latest' }
   /** Asks which tables the commits from this position on have changed, like `pg_walinspect`. */
-  | { readonly kind: 'log'; readonly from: bigint }
+  | { readonly kind: 'log'; readonly from: bigint; readonly snapshots: Snapshots }
   /** Stores the decision that this server is the primary. Replication brings the decision to the standbys. */
   | { readonly kind: 'decide'; readonly decision: KeptDecision }
   /** Shows an entry of commit wait on this connection. The answer has those of the other connections. */
@@ -64,6 +64,9 @@ export interface Rows {
 }
 
 /** The statements that only ask for the server's state. */
+/** Two values of `snapshot` from the query `latest`, the earlier one first. */
+export type Snapshots = readonly [string, string]
+
 export type InternalQuery = 'position' | 'check' | 'log-end' | 'latest' | 'timeline-history'
 
 /** The number of a commit, like a GTID. */

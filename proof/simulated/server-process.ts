@@ -7,7 +7,7 @@ import type { Timer } from '../../src/core/support/clock.js'
 import { ServerBackend, type Transaction } from './backend.js'
 import type { Connection, Host } from './connection.js'
 import { MarkTable } from './mark-table.js'
-import type { AnyAnswer, InternalQuery, KeptDecision } from './protocol.js'
+import type { AnyAnswer, InternalQuery, KeptDecision, Snapshots } from './protocol.js'
 import type { Random } from './random.js'
 import { RowLocks } from './row-locks.js'
 import type { Simulation } from './simulation.js'
@@ -87,7 +87,7 @@ export abstract class ServerProcess implements Host {
   /** `committed`: what the previous statement of the connection has committed. */
   abstract describe(kind: InternalQuery, committed?: readonly Version[]): AnyAnswer
   /** Tells which tables the commits from the position `from` on have changed. */
-  abstract readLog(from: bigint): AnyAnswer
+  abstract readLog(from: bigint, snapshots: Snapshots): AnyAnswer
   /** Stores the decision that this server is the primary. Returns false on a standby, which cannot store anything. */
   abstract decide(decision: KeptDecision): boolean
   /** Lets a standby apply the records that it has received, unless it is doing so already. */

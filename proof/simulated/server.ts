@@ -6,12 +6,12 @@
 import type { Timer } from '../../src/core/support/clock.js'
 import type { Transaction } from './backend.js'
 import type { Network } from './network.js'
-import type { AnyAnswer, CheckRow, InternalQuery, KeptDecision, PositionRow } from './protocol.js'
+import type { AnyAnswer, CheckRow, InternalQuery, KeptDecision, PositionRow, Snapshots } from './protocol.js'
 import type { ServerTimes } from './server-process.js'
 import { ServerProcess, type SimulatedServerSpec } from './server-process.js'
 import type { Simulation } from './simulation.js'
 import { Receiver, Senders } from './streaming.js'
-import { logFrom } from './table-log.js'
+import { logFrom, transactionAt } from './table-log.js'
 import type { Version, Wal, WalRecord } from './wal.js'
 
 export class Server extends ServerProcess {
@@ -36,8 +36,8 @@ export class Server extends ServerProcess {
   #walWriter: Timer | undefined
   /** The virtual time from which the reported replay position includes the last applied record. */
   #positionAt = 0
-  /** How many of its own commits this server has shown to readers. */
-  #shownCommits = 0
+  /** The ends of its own commits, in the order in which this server has shown them to readers. */
+  readonly #shownCommits: number[] = []
   /** How far it had received the log when it was promoted. `null`: it has not been promoted since its start. */
   #receivedAtPromotion: bigint | null = null
 
@@ -75,7 +75,7 @@ export class Server extends ServerProcess {
     for (const version of versions) this.context.committed(version)
 
     const finish = () => {
-      this.#shownCommits++
+      this.#shownCommits.push(end)
       for (const version of versions) {
         this.data.set(version.key, version)
         this.context.shown(version)
@@ -248,7 +248,7 @@ export class Server extends ServerProcess {
       case 'log-end':
         return { insert: wal.lsn(wal.insertPosition), flush: wal.lsn(this.flushed) }
       case 'latest':
-        return { ...this.#position(), flush: wal.lsn(this.flushed), snapshot: String(this.#shownCommits) }
+        return { ...this.#position(), flush: wal.lsn(this.flushed), snapshot: String(this.#shownCommits.length) }
       case 'timeline-history':
         return {
           timeline: this.timelineIdOf(wal.timeline),
@@ -260,8 +260,9 @@ export class Server extends ServerProcess {
     }
   }
 
-  readLog(from: bigint): AnyAnswer {
-    return { ...this.#position(), ...logFrom(this.wal, from, this.flushed) }
+  readLog(from: bigint, [before, after]: Snapshots): AnyAnswer {
+    const ended = this.#shownCommits.slice(Number(before), Number(after)).map(end => transactionAt(this.wal.lsn(end)))
+    return { ...this.#position(), ...logFrom(this.wal, from, this.flushed), ended }
   }
 
   #position(): PositionRow {

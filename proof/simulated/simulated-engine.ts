@@ -2,6 +2,7 @@
 import type { Authority } from '../../src/core/cluster/authority.js'
 import type { RerouteReason } from '../../src/core/events/events.js'
 import type { Engine } from '../../src/core/execution/engine.js'
+import { LogUnavailable } from '../../src/core/execution/log-part.js'
 import type { Clock } from '../../src/core/support/clock.js'
 import { CLOCK, FLAG, having, MAX_TIMER_MS, NAME, number } from '../../src/core/support/kinds.js'
 import { type Kinds, withDefaults } from '../../src/core/support/options.js'
@@ -22,6 +23,8 @@ export interface SimulatedEngineOptions {
   readonly statementTimeoutMs?: number
   /** Whether the process has permission to read a server's timeline history. Default true. */
   readonly readsHistory?: boolean
+  /** Whether the process has permission to read the primary's log. Default false. */
+  readonly readsLog?: boolean
   /** Chooses the primary. Default: the process chooses. */
   readonly authority?: Authority | undefined
 }
@@ -33,6 +36,7 @@ export const SIMULATED_ENGINE_OPTIONS: Kinds<SimulatedEngineOptions> = {
   connectTimeoutMs: number({ above: 0, max: MAX_TIMER_MS }),
   statementTimeoutMs: number({ above: 0, max: MAX_TIMER_MS }),
   readsHistory: FLAG,
+  readsLog: FLAG,
   authority: having('an authority', 'ask'),
 }
 
@@ -41,6 +45,7 @@ export const SIMULATED_ENGINE_DEFAULTS = Object.freeze({
   connectTimeoutMs: 2_000,
   statementTimeoutMs: 5_000,
   readsHistory: true,
+  readsLog: false,
 })
 
 /** Creates the engine, by which `src/core` uses simulated servers. */
@@ -48,7 +53,7 @@ export function simulatedEngine(
   cluster: SimulatedCluster,
   options: SimulatedEngineOptions,
 ): Engine<SimulatedNodeSpec, SimulatedNode> {
-  const { from, clock, maxConnections, connectTimeoutMs, statementTimeoutMs, readsHistory } = withDefaults(
+  const { from, clock, maxConnections, connectTimeoutMs, statementTimeoutMs, readsHistory, readsLog } = withDefaults(
     SIMULATED_ENGINE_DEFAULTS,
     options,
   )
@@ -60,7 +65,8 @@ export function simulatedEngine(
     authority: options.authority,
     rerouteReasonOf,
     entries: { show: (node, text, timeoutMs) => node.showEntry(text, timeoutMs) },
-    readLog: (node, request, timeoutMs) => node.readLog(request.from, timeoutMs),
+    readLog: (node, request, timeoutMs) =>
+      readsLog ? node.readLog(request, timeoutMs) : Promise.reject(new LogUnavailable('the user lacks the privilege')),
     history: async (node, timelineId, timeoutMs) => (readsHistory ? node.history(timelineId, timeoutMs) : undefined),
   }
 }

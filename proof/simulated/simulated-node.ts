@@ -5,7 +5,7 @@
 
 import type { Cluster } from '../../src/core/cluster/cluster.js'
 import type { EntriesAnswer } from '../../src/core/commit-wait/entry.js'
-import type { EngineNode, LatestAnswer, LogAnswer, NodeSpec, OlderTimeline } from '../../src/core/execution/engine.js'
+import type { EngineNode, LatestAnswer, LogAnswer, LogRequest, NodeSpec, OlderTimeline } from '../../src/core/execution/engine.js'
 import type { Caller } from '../../src/core/fairness/fair-queue.js'
 import type { Node } from '../../src/core/node/node.js'
 import type { Observation } from '../../src/core/position/timeline.js'
@@ -120,12 +120,12 @@ export class SimulatedNode implements EngineNode<SimulatedLease> {
   }
 
   /** See `Engine.readLog`. A transaction has one record here, so none has logged something before its commit. */
-  readLog(from: bigint, timeoutMs: number): Promise<LogAnswer> {
+  readLog({ from, answer, previous = answer }: LogRequest, timeoutMs: number): Promise<LogAnswer> {
     const { clock } = this.#options
     return this.#query(timeoutMs, async ({ connection, identity }) => {
       const sentAt = clock.now()
-      const row = await connection.request({ kind: 'log', from })
-      return { seen: observationOf(row, identity, sentAt, clock.now()), records: row.records, to: row.to }
+      const row = await connection.request({ kind: 'log', from, snapshots: [previous.ended!, answer.ended!] })
+      return { seen: observationOf(row, identity, sentAt, clock.now()), records: row.records, to: row.to, ended: row.ended }
     })
   }
 

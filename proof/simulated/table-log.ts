@@ -1,10 +1,15 @@
-/** Tells which tables the commits in a simulated log have changed, for the option `latestByTable`. */
+/** Tells which tables the commits in a simulated log have changed. */
 import type { LogPart, LogRecord } from '../../src/core/execution/log-part.js'
 import type { Wal, WalRecord } from './wal.js'
 
 /** The table of a key: its text before the first `/`. A key without one is a table of its own. */
 export function tableOf(key: string): string {
   return key.split('/', 1)[0]!
+}
+
+/** The name of the transaction whose commit ends at `end`, or of one of its subtransactions. */
+export function transactionAt(end: bigint, subtransaction = 0): string {
+  return `${end}.${subtransaction}`
 }
 
 /** The log from `from` on. As with `pg_walinspect`, only the part that is on disk (`flushed`) can be read. */
@@ -18,7 +23,7 @@ export function logFrom(wal: Wal, from: bigint, flushed: number): LogPart {
 function recordsOf({ versions }: WalRecord, end: bigint): LogRecord[] {
   const changes = versions.map(({ key }, index) => ({
     kind: 'change' as const,
-    transaction: `${end}.${index}`,
+    transaction: transactionAt(end, index),
     tables: [tableOf(key)],
   }))
   const [transaction, ...subtransactions] = changes.map(change => change.transaction)

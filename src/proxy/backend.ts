@@ -157,9 +157,9 @@ export async function openBackend(options: BackendOptions): Promise<Backend> {
   let vacater: DatabaseVacater | undefined
   const place = { refuge: () => vacater?.refuge, onDropped: async () => vacater?.leave() }
   const parts = { driver, clock: systemClock, waitMs, connectTimeoutMs, pollTimeoutMs, ...place }
-  const engine = postgresEngine(driver, systemClock, config, undefined, () => catalogs.main.classifier.invalidate())
+  const engine = postgresEngine(driver, systemClock, config, undefined, () => catalogs.main.classifier.doubtTables())
   const database: ProxyDatabase = new Database(proxyEngine(engine, parts), specs, config)
-  const catalogs: Catalogs = new Catalogs(database, driver, config.latestByTable === true, catalogConnections)
+  const catalogs: Catalogs = new Catalogs(database, driver, catalogConnections)
   const connector = new Connector(database, connectLimitOf(config), () => catalogs.connections.makeRoom())
   const secrets = new Secrets(database, connectLimitOf(config))
   const servers = new ServerList(database, specs, driver, connectTimeoutMs)

@@ -165,7 +165,7 @@ describe('a read with the guarantee latest', () => {
 })
 
 test('by table, a replica that lags serves the tables that no commit has changed', async () => {
-  const { cluster, during, pass, writer, read } = await opened({ latestByTable: true })
+  const { cluster, during, pass, writer, read } = await opened({ latestByTable: true, readsLog: true })
   await read('quiet/1')
   await pass(1_000)
   cluster.pauseReplay('b')

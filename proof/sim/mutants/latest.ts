@@ -3,6 +3,8 @@ import type { Mutant } from './mutant.js'
 
 const QUERIES = 'src/core/latest/position-queries.js'
 const MARKS = 'src/core/latest/table-marks.js'
+const UNREAD = 'src/core/latest/unread-commits.js'
+const FOLLOWER = 'src/core/latest/log-follower.js'
 const NODE = 'proof/simulated/simulated-node.js'
 const SNAPSHOT_CHECK = 'isSameLog && ended !== undefined && ended === known.ended'
 
@@ -62,8 +64,34 @@ export const LATEST_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'latest-trusts-unread-log',
-    breaks: 'the marks of tables count although the log has not been read up to the answered position',
-    edits: [{ file: MARKS, find: 'this.#readTo < latest', replace: 'false' }],
+    breaks: 'a read does not need the commits that have ended, but have not been read from the log',
+    edits: [{ file: MARKS, find: 'this.#unread.upTo > greatest', replace: 'false' }],
     focus: { latest: 'by table', world: { asyncCommit: true } },
+  },
+  {
+    name: 'latest-forgets-an-unread-commit',
+    breaks: 'a commit counts as unread only for the first answer that shows it',
+    edits: [
+      { file: UNREAD, find: 'if (ended === undefined)', replace: 'this.#positions.clear();\n        if (ended === undefined)' },
+    ],
+    focus: { latest: 'by table', world: { asyncCommit: true } },
+  },
+  {
+    name: 'latest-compares-an-answer-with-itself',
+    breaks: 'the transactions that have ended are not counted from the previous answer',
+    edits: [{ file: FOLLOWER, find: 'previous: before?.answer', replace: 'previous: answer' }],
+    focus: { latest: 'by table', world: { asyncCommit: true } },
+  },
+  {
+    name: 'latest-skips-the-log',
+    breaks: 'the log is not read after an answer, although transactions have ended',
+    edits: [{ file: FOLLOWER, find: ' && hasNoneEnded', replace: '' }],
+    focus: { latest: 'by table' },
+  },
+  {
+    name: 'latest-trusts-the-log-before-it-began',
+    breaks: 'marks that begin on demand do not count the earlier commits for all tables',
+    edits: [{ file: MARKS, find: 'this.#everything = from', replace: 'from; this.#everything = 0n' }],
+    focus: { latest: 'by table' },
   },
 ]

@@ -82,7 +82,7 @@ export interface ExecutionContext<L extends Lease, N extends EngineNode<L>> exte
   readonly failoverWaitMs?: number | undefined
   /** How long a server may take to tell its position. Milliseconds. */
   readonly pollTimeoutMs: number
-  /** See the option of this name. Default false. */
+  /** See the option of this name. Default: on demand. */
   readonly latestByTable?: boolean | undefined
   /** Called when a session has been told that its write at `position` is lost, or possibly lost. */
   readonly onLostWrite: (session: Session, position: Position) => void

@@ -21,4 +21,16 @@ export interface LogPart {
   readonly to: bigint
   /** Whether the names of tables may have changed their meaning since the previous part. Default false. */
   readonly isSchemaChanged?: boolean | undefined
+  /**
+   * Every transaction that has ended after the request's `previous` answer, and by its `answer`. It may name others too.
+   * Default: not known, so reads need all commits until the log has been read up to the answer.
+   */
+  readonly ended?: readonly string[] | undefined
+  /** How many records the primary had to decode. Default: the number of `records`. */
+  readonly decoded?: number | undefined
+  /** How long this part has kept the primary busy, in milliseconds. Default: as long as the call took. */
+  readonly busyMs?: number | undefined
 }
+
+/** The server does not offer its log, as without a privilege. The message says why. */
+export class LogUnavailable extends Error {}

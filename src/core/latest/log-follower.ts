@@ -1,13 +1,21 @@
 /**
- * Keeps the marks of tables (`table-marks.ts`) up to date, for the option `latestByTable`. After each answer of the
- * primary, it reads what the primary has logged since. Marks belong to one timeline and one incarnation of the primary.
+ * Keeps the marks of tables (`table-marks.ts`) up to date. After each answer of the primary, it reads what the primary has logged
+ * since. Marks belong to one timeline and one incarnation of the primary.
+ *
+ * **Marks never outlast an answer that they have not taken in:** {@link LogFollower.follow} either enters the log or drops them, and
+ * reads get the answer only afterwards. So starting and stopping, by any rule, changes only where reads run.
+ *
+ * By default the log is followed *on demand*: while replication lag keeps reads on the primary, and while that saves the primary
+ * more than it costs (`log-budget.ts`). With `latestByTable: true` it is always followed, within the budget for records.
  */
 
 import type { EngineNode, LatestAnswer, Lease } from '../execution/engine.js'
 import type { ExecutionContext } from '../execution/execution-context.js'
+import { LogUnavailable } from '../execution/log-part.js'
 import type { Node } from '../node/node.js'
 import type { Observation } from '../position/timeline.js'
 import type { FencePosition } from '../routing/fence.js'
+import { LogBudget } from './log-budget.js'
 import { TableMarks } from './table-marks.js'
 
 /** The primary's position after an answer. It includes every commit that was acknowledged before the query. */
@@ -15,56 +23,123 @@ export interface Latest extends FencePosition {
   readonly incarnation: string
 }
 
-/** With more unread log than this, the marks begin anew: reads wait while the log is read. In bytes, or the engine's units. */
-const MAX_BACKLOG = 1_048_576n
-/** How long to leave the log alone after it could not be read. Milliseconds. */
+interface Followed {
+  readonly marks: TableMarks
+  /** The last answer that the marks have taken in, and its position. */
+  readonly answer: LatestAnswer
+  readonly latest: Latest
+}
+
+/** With more unread log than this, the marks begin anew. In bytes, or the engine's units. */
+const MAX_BACKLOG = 16n * 1_048_576n
+/** On demand, the log is followed for this long after lag has kept a read on the primary. Milliseconds. */
+const WANTED_MS = 5_000
+/** The log is read this often even while every read goes to the primary, so that no read waits for a long part. Milliseconds. */
+export const FOLLOW_MS = 250
+/** With the option: how long to leave the log alone after it could not be read. Milliseconds. */
 const RETRY_MS = 5_000
+/** On demand: the same if the server does not offer its log, which is normal. Milliseconds. */
+const UNAVAILABLE_MS = 60_000
+
+const OVER_BUDGET =
+  'latestByTable: the primary logs too many changes to decode them all. While it does, reads wait for commits to all tables'
 
 export class LogFollower<L extends Lease, N extends EngineNode<L>> {
+  /** Why the server does not offer its log, with the remedy. `undefined`: it does, or has not been asked. */
+  obstacle: string | undefined
   readonly #context: ExecutionContext<L, N>
-  #followed: { readonly marks: TableMarks; readonly timeline: string; readonly incarnation: string } | undefined
-  #ended: string | undefined
-  #failedAt: number | undefined
+  readonly #isOnDemand: boolean
+  readonly #budget = new LogBudget()
+  #followed: Followed | undefined
+  #wantedAt = Number.NEGATIVE_INFINITY
+  /** The attempts in a row that have failed. */
+  #failures = 0
+  #hasExceededBudget = false
 
-  constructor(context: ExecutionContext<L, N>) {
+  /** `undefined`: the log is never read. Commit wait offloads by other means, so it needs the option. */
+  static for<L extends Lease, N extends EngineNode<L>>(context: ExecutionContext<L, N>): LogFollower<L, N> | undefined {
+    const { latestByTable, engine, inSync } = context
+    return (latestByTable ?? (engine.readLog !== undefined && inSync === undefined)) ? new LogFollower(context) : undefined
+  }
+
+  private constructor(context: ExecutionContext<L, N>) {
     this.#context = context
+    this.#isOnDemand = context.latestByTable === undefined
+  }
+
+  /** Whether {@link want} could change anything now. */
+  get mayBeWanted(): boolean {
+    const now = this.#context.clock.now()
+    return now - this.#wantedAt > FOLLOW_MS && !this.#budget.isResting(now)
+  }
+
+  /** Call it when replication lag keeps a read on the primary, or would do so without the marks. */
+  want(): void {
+    this.#wantedAt = this.#context.clock.now()
+  }
+
+  /** Call it when only the marks let a replica serve a read, which takes about `ms`. */
+  noteMoved(ms: number): void {
+    this.#budget.saved(ms)
   }
 
   /** The marks in the log that `latest` belongs to. `undefined`: there are none, so a read needs `latest` itself. */
   marksFor({ lineage, incarnation }: Latest): TableMarks | undefined {
     const followed = this.#followed
-    return followed?.timeline === lineage && followed.incarnation === incarnation ? followed.marks : undefined
+    return followed?.latest.lineage === lineage && followed.latest.incarnation === incarnation ? followed.marks : undefined
   }
 
-  /** Reads the log up to `latest`, or as far as the primary can tell. One call at a time. Never rejects. */
-  async follow(primary: Node, answer: LatestAnswer, latest: Latest): Promise<void> {
-    const { clock, monitor, warn } = this.#context
-    if (this.#failedAt !== undefined && clock.now() - this.#failedAt < RETRY_MS) return
+  /** Takes in the primary's answer. Returns a promise only if the log must be read. One call at a time. Never rejects. */
+  follow(primary: Node, answer: LatestAnswer, latest: Latest): Promise<void> | undefined {
+    const now = this.#context.clock.now()
+    if (this.#budget.isResting(now) || (this.#isOnDemand && now - this.#wantedAt >= WANTED_MS)) {
+      this.#followed = undefined
+      return undefined
+    }
 
     const marks = this.marksFor(latest)
-    if (marks !== undefined && marks.readTo >= latest.offset && answer.ended === this.#ended) return
+    const hasNoneEnded = answer.ended !== undefined && answer.ended === this.#followed?.answer.ended
+    if (marks?.hasUnread === false && hasNoneEnded) return undefined
 
     const goesOn = marks !== undefined && !marks.isFull && latest.offset - marks.readTo <= MAX_BACKLOG
-    try {
-      await this.#read(primary, answer, latest, goesOn ? marks : undefined)
-      this.#ended = answer.ended
-      this.#failedAt = undefined
-    } catch (error) {
-      this.#followed = undefined
-      if (this.#failedAt === undefined && !monitor.isStopped) warn(unread(primary, error))
-      this.#failedAt = clock.now()
-    }
+    return this.#read(primary, answer, latest, goesOn ? this.#followed : undefined).catch(error => this.#failed(primary, error))
   }
 
-  async #read(primary: Node, answer: LatestAnswer, latest: Latest, known: TableMarks | undefined): Promise<void> {
-    const { engine, nodes, pollTimeoutMs } = this.#context
+  async #read(primary: Node, answer: LatestAnswer, latest: Latest, before: Followed | undefined): Promise<void> {
+    const { clock, engine, nodes, pollTimeoutMs } = this.#context
     if (engine.readLog === undefined) throw new Error('this engine cannot read the log')
-    const marks = known ?? new TableMarks(answer.seen.applied!)
-    const request = { from: marks.readTo, isFirst: known === undefined, answer }
+
+    const marks = before?.marks ?? new TableMarks(answer.seen.applied!)
+    const request = { from: marks.readTo, isFirst: before === undefined, answer, previous: before?.answer }
+    const sentAt = clock.now()
     const part = await engine.readLog(nodes.get(primary)!, request, pollTimeoutMs)
+    this.#failures = 0
+    this.obstacle = undefined
+
     const isSame = isSameLog(part.seen, answer.seen)
-    if (isSame) marks.enter(part)
-    this.#followed = isSame ? { marks, timeline: latest.lineage, incarnation: latest.incarnation } : undefined
+    if (isSame) marks.enter(part, latest.offset)
+    this.#followed = isSame ? { marks, answer, latest } : undefined
+    this.#charge(part.decoded ?? part.records.length, part.busyMs ?? clock.now() - sentAt)
+  }
+
+  #charge(records: number, busyMs: number): void {
+    const { clock, warn } = this.#context
+    const isExceeded = this.#budget.decoded(records, clock.now())
+    if (this.#isOnDemand) this.#budget.spent(busyMs, clock.now())
+    else if (isExceeded && !this.#hasExceededBudget) warn(OVER_BUDGET)
+    this.#hasExceededBudget ||= isExceeded
+  }
+
+  /** On demand, a single failure is not logged: it is normal when the primary stops, which has a log line of its own. */
+  #failed(primary: Node, error: unknown): void {
+    const { clock, monitor, warn } = this.#context
+    this.#followed = undefined
+    this.obstacle = error instanceof LogUnavailable ? error.message : undefined
+    if (this.#isOnDemand && this.obstacle !== undefined) return this.#budget.rest(clock.now(), UNAVAILABLE_MS)
+
+    if (this.#isOnDemand) this.#budget.lost(clock.now())
+    else this.#budget.rest(clock.now(), RETRY_MS)
+    if (++this.#failures === (this.#isOnDemand ? 2 : 1) && !monitor.isStopped) warn(unread(primary, error))
   }
 }
 

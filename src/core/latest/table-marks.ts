@@ -1,17 +1,18 @@
 /**
  * Follows the primary's log, and knows for each table where the last commit that changed it ends. That position is the
- * table's *mark*. With the option `latestByTable`, a read needs only the marks of the tables that it reads.
+ * table's *mark*. A `latest` read needs only the marks of the tables that it reads.
  *
- * **Why that is enough.** Take a commit that was acknowledged before the read began. It ends at or before the position
- * that the primary has answered. If the log has been read up to that position, the commit has marked all its tables. So
- * a replica at the greatest mark of the read's tables has every such commit that could change the result.
+ * **Why that is enough.** Take a commit that was acknowledged before the read began. It has ended by the primary's answer. If its
+ * record has been read, it has marked all its tables. Otherwise it is unread (`unread-commits.ts`), and every read needs it. So a
+ * replica at the greatest mark of the read's tables has every such commit that could change the result.
  *
- * **Whatever is not understood marks everything:** the log from before this object, a change of unknown tables, and a
- * change of the schema. If the log has not been read up to the answered position, the read needs that position itself. After
- * any program's DDL, the engine maps files and statements to tables anew (`engines/postgres/connections/internal/table-log.ts`).
+ * **Whatever is not understood marks everything:** the log from before this object, a change of unknown tables, and a change of the
+ * schema. After any program's DDL, the engine maps files and statements to tables anew
+ * (`engines/postgres/connections/internal/table-log.ts`).
  */
 
 import type { LogPart } from '../execution/log-part.js'
+import { UnreadCommits } from './unread-commits.js'
 
 /** The greatest number of tables and open transactions that are followed. With more, the marks begin anew. */
 const MAX_ENTRIES = 100_000
@@ -23,6 +24,7 @@ export class TableMarks {
   readonly #marks = new Map<string, bigint>()
   /** The tables that each open transaction has changed. */
   readonly #open = new Map<string, Set<string> | 'any'>()
+  readonly #unread = new UnreadCommits()
 
   /** `from`: where the first part of the log begins. */
   constructor(from: bigint) {
@@ -34,11 +36,18 @@ export class TableMarks {
   }
 
   get isFull(): boolean {
-    return this.#marks.size + this.#open.size > MAX_ENTRIES
+    return this.#marks.size + this.#open.size + this.#unread.size > MAX_ENTRIES
   }
 
-  /** Takes in the part of the log that begins at {@link readTo}. */
-  enter({ records, to, isSchemaChanged }: LogPart): void {
+  get hasUnread(): boolean {
+    return this.#unread.size > 0
+  }
+
+  /** Takes in the part of the log that begins at {@link readTo}. `latest`: the position of the primary's last answer. */
+  enter(part: LogPart, latest: bigint): void {
+    const { records, to, isSchemaChanged } = part
+    this.#unread.enter(part, latest)
+
     for (const record of records) {
       if (record.kind === 'change') this.#change(record.transaction, record.tables)
       else {
@@ -58,21 +67,20 @@ export class TableMarks {
     for (const transaction of this.#open.keys()) this.#open.set(transaction, 'any')
   }
 
-  /** The offset that a read of `tables` needs, to see every commit that ends at or before `latest`. */
+  /** The offset that a read of `tables` needs, to see every commit that had ended by the answer with the position `latest`. */
   neededBy(tables: readonly string[], latest: bigint): bigint {
-    if (this.#readTo < latest) return latest
     const marked = this.markOf(tables)
     return marked < latest ? marked : latest
   }
 
-  /** The greatest mark of these tables, by the log that has been read so far. */
+  /** The greatest mark of these tables, or of a commit whose tables are not known yet. */
   markOf(tables: readonly string[]): bigint {
     let greatest = this.#everything
     for (const table of tables) {
       const mark = this.#marks.get(table)
       if (mark !== undefined && mark > greatest) greatest = mark
     }
-    return greatest
+    return this.#unread.upTo > greatest ? this.#unread.upTo : greatest
   }
 
   #change(transaction: string, tables: readonly string[] | undefined): void {

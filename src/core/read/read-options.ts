@@ -25,8 +25,8 @@ export interface RouteOptions {
    */
   readonly signal?: AbortSignal | undefined
   /**
-   * For the option `latestByTable`: returns the only tables that the read may show, by the names of `Engine.readLog`. It is
-   * called after the log was read, because the log may reveal a schema change. Default: any table.
+   * For reading by table: returns the only tables that the read may show, by the names of `Engine.readLog`. It is
+   * called again after the log was read, because the log may reveal a schema change. Default: any table.
    */
   readonly tables?: (() => readonly string[] | undefined) | undefined
   /** The only scopes (keys, objects or tables) that the read touches. Default: it may touch everything. */

@@ -1,6 +1,7 @@
 /** The functions by which `src/core`, the part of Tidemark for any kind of database, uses PostgreSQL. */
 
 import type { Engine } from '../../core/execution/engine.js'
+import { LogUnavailable } from '../../core/execution/log-part.js'
 import type { Clock } from '../../core/support/clock.js'
 import { connectLimitOf } from '../sql/config.js'
 import type { PostgresNodeSpec, TidemarkConfig } from './config.js'
@@ -40,7 +41,11 @@ export function postgresEngine(
     isTurnedAway,
     isLoginRefused,
     isFull,
-    readLog: (node, request, timeoutMs) => node.forLatest(timeoutMs, lease => log.read(lease, request)),
+    async readLog(node, request, timeoutMs) {
+      const answer = await node.forLatest(timeoutMs, lease => log.read(lease, request))
+      if (answer instanceof LogUnavailable) throw answer
+      return answer
+    },
     entries: ENTRY_BOARD,
     async history({ spec, node }, timelineId, timeoutMs) {
       const record = await readTimelineHistory(

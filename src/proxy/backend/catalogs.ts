@@ -8,7 +8,7 @@ import type { ProxyDatabase } from './connector.js'
 import type { ProxyNode } from './engine.js'
 
 export class DatabaseCatalog {
-  /** Whether the log tells which of its tables were written (`latestByTable`). Only for the database of the URLs. */
+  /** Whether the log tells which of its tables were written. Only for the database of the URLs. */
   readonly hasMarks: boolean
   /** Counts the migrations that have added code. Clients may have run it before that was noticed. */
   codeChanges = 0
@@ -20,15 +20,15 @@ export class DatabaseCatalog {
   #usedAt = Number.NEGATIVE_INFINITY
 
   /** `name`: `undefined` for the database of the URLs. */
-  constructor(database: ProxyDatabase, connections: CatalogConnections, name: string | undefined, byTable: boolean) {
+  constructor(database: ProxyDatabase, connections: CatalogConnections, name: string | undefined) {
     this.#database = database
     this.#connections = connections
-    this.hasMarks = byTable && name === undefined
+    this.hasMarks = name === undefined
     this.#classifier = new CatalogClassifier({
       cluster: database.cluster,
       clock: database.clock,
       nodes: () => database.nodes.map(target => ({ node: target.node, ...this.#sourceOf(target, name) })),
-      tableScopes: this.hasMarks,
+      tableScopes: false,
       log: name === undefined ? database.log : database.log.forPart(`in the database ${name}, `),
       wake: () => database.wake(),
     })
@@ -81,19 +81,19 @@ export class Catalogs {
   readonly #database: ProxyDatabase
   #clients = 0
 
-  constructor(database: ProxyDatabase, driver: Driver, byTable: boolean, maxConnections: number | undefined) {
+  constructor(database: ProxyDatabase, driver: Driver, maxConnections: number | undefined) {
     const limit = () => maxConnections ?? LEAST_CATALOG_CONNECTIONS + Math.floor(this.#clients / 10)
     this.#database = database
     this.mainName = destinationOf(database.nodes[0]!.spec.clientConfig, driver).database ?? ''
     this.connections = new CatalogConnections(database, driver, limit)
-    this.main = new DatabaseCatalog(database, this.connections, undefined, byTable)
+    this.main = new DatabaseCatalog(database, this.connections, undefined)
   }
 
   /** Call {@link leave} when the client has gone. */
   enter(name: string): DatabaseCatalog {
     this.#clients++
     if (name === this.mainName) return this.main
-    const catalog = this.#others.get(name) ?? new DatabaseCatalog(this.#database, this.connections, name, false)
+    const catalog = this.#others.get(name) ?? new DatabaseCatalog(this.#database, this.connections, name)
     this.#others.set(name, catalog)
     catalog.clients++
     return catalog

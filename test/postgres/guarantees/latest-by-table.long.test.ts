@@ -1,5 +1,5 @@
 /**
- * The option `latestByTable`: a read waits only for commits to its own tables. The replica is paused in each test. So it
+ * Reading by table: a read waits only for commits to its own tables. The replica is paused in each test. So it
  * serves a read only if Tidemark takes the read's tables for unchanged, and then it would show old rows if they were not.
  */
 
@@ -24,6 +24,9 @@ const SCHEMA = `
   CREATE TABLE early PARTITION OF events FOR VALUES IN (1); CREATE TABLE late PARTITION OF events DEFAULT;
   CREATE TABLE users (n int PRIMARY KEY); CREATE TABLE posts (n int REFERENCES users ON DELETE CASCADE);
   INSERT INTO users VALUES (1), (2); INSERT INTO posts VALUES (1);
+  CREATE TABLE wide (n int); INSERT INTO wide SELECT generate_series(1, 1000);
+  CREATE FOREIGN DATA WRAPPER far; CREATE SERVER far FOREIGN DATA WRAPPER far; CREATE TABLE spread (n int) PARTITION BY LIST (n);
+  CREATE TABLE near PARTITION OF spread FOR VALUES IN (1); CREATE FOREIGN TABLE far PARTITION OF spread DEFAULT SERVER far;
   CREATE TABLE emptied AS SELECT 1 AS n;
   CREATE VIEW over_plain AS SELECT n FROM plain; CREATE VIEW moving AS SELECT n FROM quiet;
   CREATE ROLE app LOGIN PASSWORD 'app'; CREATE ROLE stranger LOGIN PASSWORD 'stranger';
@@ -37,12 +40,11 @@ const note = (outcome: unknown) => {
 }
 
 beforeAll(async () => {
-  // An automatic ANALYZE would count as a change of everything. And an asynchronous commit stays off the disk.
+  // Without autovacuum and the WAL writer, an asynchronous commit stays off the disk.
   const settings = { max_prepared_transactions: '2', autovacuum: 'off', wal_writer_delay: '10s' }
   cluster = await startCluster({ replicas: 1, settings })
   outsider = await connect()
-  const printed: string[] = []
-  await grantsCommand.run(['--tables', 'app'], { print: (sql: string) => void printed.push(sql) } as Terminal)
+  const printed = await printedBy('app')
   // Twice, since that must do no harm.
   for (const sql of [SCHEMA, grantsFor(['stranger']), ...printed, ...printed]) {
     await outsider.query(sql)
@@ -57,6 +59,12 @@ afterAll(async () => {
   await cluster?.close()
 })
 
+async function printedBy(...args: string[]): Promise<string[]> {
+  const printed: string[] = []
+  await grantsCommand.run(args, { print: (sql: string) => void printed.push(sql) } as Terminal)
+  return printed
+}
+
 function urlOf(node: string, user: string): string {
   return Object.assign(new URL(cluster.url(node)), { username: user, password: user }).href
 }
@@ -67,13 +75,13 @@ async function connect(url = cluster.url('primary')): Promise<pg.Client> {
   return client
 }
 
-async function open(user = 'app') {
+async function open(user = 'app', options: { latestByTable?: boolean } = { latestByTable: true }) {
   const warnings: string[] = []
   const db = await tidemark({
     waitForCatalog: true,
     nodes: cluster.nodes.map(name => ({ name, url: urlOf(name, user) })),
     guarantee: 'latest',
-    latestByTable: true,
+    ...options,
     ladder: [replica(), primary()],
     pollTimeoutMs: 20_000,
     logger: { warn: line => warnings.push(line) },
@@ -152,6 +160,41 @@ describe('a commit counts for the tables that it has changed, and for no other',
     await expectOnReplica(db, 'users')
   })
 
+  test('an open transaction whose changes are not on disk holds no read back', async () => {
+    const { db } = await open()
+    await pauseWithMarks(db, 'quiet', 'plain')
+    const writer = await connect()
+    onTestFinished(() => writer.end())
+    await outsider.query('INSERT INTO busy VALUES (1)')
+    await writer.query('BEGIN; INSERT INTO plain VALUES (1)')
+    await expectOnReplica(db, 'plain')
+    await expectCurrent(db, 'busy')
+  })
+
+  test('an asynchronous commit counts for all tables only until it is on disk', async () => {
+    const { db } = await open()
+    await pauseWithMarks(db, 'quiet', 'plain')
+    const writer = await connect()
+    onTestFinished(() => writer.end())
+    // The other commit takes the next transaction id, so that the snapshots list the writer as running.
+    await writer.query('BEGIN; SET LOCAL synchronous_commit = off; SAVEPOINT s; INSERT INTO plain VALUES (1)')
+    await outsider.query('INSERT INTO busy VALUES (1)')
+    await expectOnReplica(db, 'plain')
+    await writer.query('COMMIT')
+    await expectCurrent(db, 'plain')
+    await outsider.query('INSERT INTO busy VALUES (1)')
+    await until(() => countOf(db.pool, 'quiet').then(() => last?.node === 'replica-1'), 'the commit has been read')
+    await expectCurrent(db, 'plain')
+  })
+
+  test('statistics and a new index change no table', async () => {
+    const { db } = await open()
+    await pauseWithMarks(db, 'wide')
+    for (const sql of ['VACUUM ANALYZE wide', 'CREATE INDEX ON wide (n)', 'INSERT INTO busy VALUES (1)'])
+      await outsider.query(sql)
+    await expectOnReplica(db, 'wide')
+  })
+
   test('a transaction counts from its commit on, although its change was read from the log before', async () => {
     const { db } = await open()
     await pauseWithMarks(db, 'quiet', 'plain')
@@ -177,6 +220,28 @@ describe('what is not understood counts as a change of everything', () => {
     await pauseWithMarks(db, table)
     for (const sql of statements) await outsider.query(sql)
     await expectCurrent(db, table)
+  })
+
+  test('a table with a foreign partition, even if a hint sends its read to a replica', async () => {
+    const { db } = await open()
+    const read = (table: string) => db.pool.query(`/* tidemark: replica */ SELECT FROM ONLY ${table}`).then(() => last?.node)
+    await pauseWithMarks(db, 'quiet', 'near')
+    await until(async () => (await read('quiet')) === 'replica-1', 'the hinted read is served by table')
+    await until(async () => (await read('spread'), await read('quiet')) === 'replica-1', 'its names are known')
+    expect(await read('spread')).toBe('primary')
+  })
+
+  test('an import beyond the budget, which one line reports', async () => {
+    const { db, warnings } = await open()
+    await pauseWithMarks(db, 'quiet')
+    await until(async () => {
+      await outsider.query('INSERT INTO wide SELECT generate_series(1, 20000)')
+      await countOf(db.pool, 'quiet')
+      return warnings.length > 0
+    }, 'the budget is used up')
+    await outsider.query('INSERT INTO quiet VALUES (1)')
+    await expectCurrent(db, 'quiet')
+    expect(warnings).toEqual([expect.stringContaining('too many changes')])
   })
 
   test('a transaction that has written before the log was first read', async () => {
@@ -214,13 +279,25 @@ describe('after a change of the schema by an outsider, a read waits for the tabl
 })
 
 describe('the right', () => {
+  test('is left out with a notice where it cannot be given, unless --tables insists', async () => {
+    const stranger = await connect(urlOf('primary', 'stranger'))
+    onTestFinished(() => stranger.end())
+    const notices: unknown[] = []
+    stranger.on('notice', ({ message }) => notices.push(message))
+    const lastStatementOf = async (...args: string[]) => (await printedBy(...args)).at(-1)!
+
+    await stranger.query(await lastStatementOf('stranger'))
+    expect(notices).toContainEqual(expect.stringMatching(/permission denied.*a lagging replica serves fewer reads/))
+    await expect(stranger.query(await lastStatementOf('--tables', 'stranger'))).rejects.toMatchObject({ code: '42501' })
+  })
+
   test('shows no rows and no files', async () => {
     const app = await connect(urlOf('primary', 'app'))
     onTestFinished(() => app.end())
     const { at } = (await outsider.query('SELECT pg_current_wal_insert_lsn() AS at')).rows[0]
-    await outsider.query("INSERT INTO busy VALUES (1); SELECT pg_logical_emit_message(true, 'private', 'private')")
-    const { records } = (await app.query('SELECT records FROM tidemark_log.changes($1)', [at])).rows[0]
-    expect(records).toMatch(/^change \d+ \d+\/\d+\ncommit \d+ \w+\/\w+ -$/)
+    await outsider.query("INSERT INTO busy VALUES (1), (2); SELECT pg_logical_emit_message(true, 'private', 'private')")
+    const { records } = (await app.query('SELECT records FROM tidemark_log.changes_since($1)', [at])).rows[0]
+    expect(records).toMatch(/^change \d+ \d+\/\d+ i\ncommit \d+ \w+\/\w+ -$/)
     const denied = { code: '42501' }
     await expect(app.query('SELECT tidemark_log.pg_get_wal_records_info($1, pg_current_wal_lsn())', [at])).rejects.toMatchObject(
       denied,

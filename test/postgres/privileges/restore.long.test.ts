@@ -63,10 +63,10 @@ function shell(script: string, URL: string) {
 }
 
 /** Dumps a database with these rights, as a role that can only read. Resolves to what `restore` makes of the table. */
-async function restored(rights: string[], restore: string, user?: string) {
+async function restored(rights: string[], restore: string, user?: string, dumpOptions = '') {
   const [from, to] = [await newDatabase(), await newDatabase()]
   await run(from, TABLE, ...rights)
-  await shell('pg_dump -Fc -f app.dump "$URL"', urlOf(from, 'backup'))
+  await shell(`pg_dump -Fc ${dumpOptions} -f app.dump "$URL"`, urlOf(from, 'backup'))
   await shell(restore, urlOf(to, user))
   return run(to, "SELECT body, has_table_privilege('app', 'notes', 'SELECT') AS granted FROM notes")
 }
@@ -80,7 +80,7 @@ test('a superuser restores everything', async () => {
 
 test('the owner restores it without owners and grants', async () => {
   const restore = PLAIN.replace('-d', '--no-owner --no-acl -d')
-  expect(await restored([grantsFor(['app'])], restore, 'owner')).toEqual([{ body: 'kept', granted: false }])
+  expect(await restored(BOTH, restore, 'owner', '--exclude-extension=pg_walinspect')).toEqual([{ body: 'kept', granted: false }])
 })
 
 test("the owner keeps its grants by the page's commands, and needs them", async () => {

@@ -1,6 +1,5 @@
 /**
- * The SQL that gives a role the right that the option `latestByTable` needs: to learn which files each transaction has
- * changed.
+ * The SQL that gives a role the right that reading by table needs: to learn which files each transaction has changed.
  *
  * The extension `pg_walinspect` would show far more: whole rows and pages, of all databases. Its own way to grant that
  * is the role `pg_read_server_files`, which may also read every file of the server. So a function filters the log. It
@@ -11,11 +10,13 @@ import { literal } from './grants.js'
 /** The name of the role, and of its schema. */
 const OWNER = 'tidemark_log'
 const CALLER = 'tidemark_log_caller'
-export const CHANGES = `${OWNER}.changes`
+/** A function with another result needs another name, since processes of the previous release still call theirs. */
+const FUNCTION = 'changes_since'
+export const CHANGES = `${OWNER}.${FUNCTION}`
 
 /** SQL condition: may the present role call the function? A function of the same name by another owner does not count. */
 export const MAY_READ_LOG = `EXISTS (SELECT FROM pg_catalog.pg_proc
-  WHERE proname OPERATOR(pg_catalog.=) 'changes' AND prosecdef
+  WHERE proname OPERATOR(pg_catalog.=) '${FUNCTION}' AND prosecdef
     AND pg_catalog.oideq(pronamespace, pg_catalog.to_regnamespace('${OWNER}'))
     AND pg_catalog.oideq(proowner, pg_catalog.to_regrole('${OWNER}'))
     AND pg_catalog.has_schema_privilege(pronamespace, 'USAGE') AND pg_catalog.has_function_privilege(oid, 'EXECUTE'))`
@@ -31,18 +32,22 @@ const WITHOUT_ROWS = `'XLOG', 'Storage', 'CLOG', 'Database', 'Tablespace', 'Mult
  * The function's body. `%I` is the schema of the extension. It returns the flushed log from `since` on:
  *
  * - `read_to`: where the last whole record ends.
- * - `records`: one line for each record that matters, in the order of the log:
- *   - `change XID TABLESPACE/FILE`, or `change XID ?` if the file is not known.
- *   - `commit XID END FLAGS SUBXID…` and `abort …`. The flag `s`: it may have changed the schema. `p`: it was prepared.
+ * - `decoded`: how many records there were.
+ * - `records`: the lines for the records that matter, in the order of the log, and each distinct line once:
+ *   - `change XID TABLESPACE/FILE`, or `change XID ?` if the file is not known. A last word `i`: rows were inserted.
+ *   - `commit XID END FLAGS SUBXID…` and `abort …`. The flag `s`: it has changed a catalog. `p`: it was prepared.
+ *
+ * In-place updates are left out. They are not transactional, and only keep a catalog's statistics and hints current.
  */
 const BODY = `DECLARE
   flushed pg_lsn := least(pg_current_wal_flush_lsn(), since + 2097152);
   here text := (SELECT oid FROM pg_database WHERE datname = current_database());
 BEGIN
   read_to := since;
+  decoded := 0;
   IF flushed <= since THEN RETURN; END IF;
-  SELECT coalesce(max(end_lsn), since), string_agg(line, E'\\n' ORDER BY start_lsn) INTO read_to, records FROM (
-    SELECT start_lsn, end_lsn, CASE
+  WITH every_record AS (
+    SELECT end_lsn, CASE
       WHEN resource_manager = 'Transaction' THEN CASE WHEN record_type ~ '^(COMMIT|ABORT)' THEN concat_ws(' ',
         CASE WHEN record_type LIKE 'COMMIT%%' THEN 'commit' ELSE 'abort' END,
         CASE WHEN record_type LIKE '%%PREPARED' THEN split_part(description, ':', 1) ELSE xid::text END,
@@ -51,24 +56,38 @@ BEGIN
         substring(description FROM 'subxacts: ([0-9 ]*[0-9])')) END
       WHEN xid = '0' OR resource_manager IN (${WITHOUT_ROWS}) THEN NULL
       WHEN resource_manager NOT IN ('Heap', 'Heap2') THEN 'change ' || xid || ' ?'
-      WHEN record_type ~ '^(LOCK|PRUNE|VISIBLE|FREEZE|VACUUM|NEW_CID)' THEN NULL
+      WHEN record_type ~ '^(LOCK|PRUNE|VISIBLE|FREEZE|VACUUM|NEW_CID|INPLACE)' THEN NULL
       WHEN file[2] = here THEN 'change ' || xid || ' ' || file[1] || '/' || file[3]
+        || CASE WHEN record_type ~ '^(MULTI_)?INSERT' THEN ' i' ELSE '' END
       WHEN file IS NULL OR file[2] = '0' THEN 'change ' || xid || ' ?'
     END AS line
     FROM %I.pg_get_wal_records_info(since, flushed),
       LATERAL (SELECT string_to_array(nullif(split_part(split_part(block_ref, ' rel ', 2), ' ', 1), ''), '/') AS file) f
-  ) lines;
+  ), lines AS (SELECT line, min(end_lsn) AS first_end, max(end_lsn) AS last_end, count(*) AS n FROM every_record GROUP BY line)
+  SELECT coalesce(max(last_end), since), coalesce(sum(n), 0), string_agg(line, E'\\n' ORDER BY first_end)
+  INTO read_to, decoded, records FROM lines;
 EXCEPTION WHEN OTHERS THEN
   -- Only a part of the next record is on disk.
   IF SQLERRM NOT LIKE 'could not find a valid record%%' THEN RAISE; END IF;
 END`
 
+/** Splits the function's `records` into lines, and each line into its words. */
+export function linesOf(records: string | null): string[][] {
+  return records?.split('\n').map(line => line.split(' ')) ?? []
+}
+
+/** Undoes the whole statement. */
+const GIVE_UP = `EXCEPTION WHEN OTHERS THEN
+  RAISE NOTICE 'Tidemark cannot learn which tables each commit has changed (%). That takes a superuser, PostgreSQL 15 and pg_walinspect. Everything else works, but a lagging replica serves fewer reads, because each read needs the commits to all tables.', SQLERRM;
+`
+
 /**
  * Returns the SQL that makes the function, and lets `roles` call it. It is one statement, and can be run again without
- * harm. As in `grants.ts`, callers get their right as members of a second role.
+ * harm. As in `grants.ts`, callers get their right as members of a second role. With `isOptional`, a server that cannot
+ * provide the function gives a notice instead of an error.
  */
-export function tableLogGrantsFor(roles: readonly string[]): string {
-  return `-- For the option latestByTable: which files has each transaction changed? It takes a superuser, and PostgreSQL 15 or newer.
+export function tableLogGrantsFor(roles: readonly string[], { isOptional = false } = {}): string {
+  return `-- Lets a read wait only for commits to its own tables. It takes a superuser, and PostgreSQL 15 or newer.
 DO $grants$
 DECLARE
   callers pg_catalog.text[] := ARRAY[${roles.map(literal).join(', ')}];
@@ -89,9 +108,13 @@ BEGIN
   home := (SELECT nspname FROM pg_extension JOIN pg_namespace n ON n.oid = extnamespace WHERE extname = 'pg_walinspect');
   EXECUTE format('GRANT USAGE ON SCHEMA %I TO ${OWNER}', home);
   EXECUTE format('GRANT EXECUTE ON FUNCTION %I.pg_get_wal_records_info(pg_lsn, pg_lsn) TO ${OWNER}', home);
+  -- A GRANT by a role that may not give it is only a warning.
+  IF NOT has_function_privilege('${OWNER}', format('%I.pg_get_wal_records_info(pg_lsn, pg_lsn)', home), 'EXECUTE') THEN
+    RAISE insufficient_privilege USING MESSAGE = 'permission denied for function pg_get_wal_records_info';
+  END IF;
 
   EXECUTE format($create$
-CREATE OR REPLACE FUNCTION ${CHANGES}(since pg_lsn, OUT read_to pg_lsn, OUT records text)
+CREATE OR REPLACE FUNCTION ${CHANGES}(since pg_lsn, OUT read_to pg_lsn, OUT decoded integer, OUT records text)
 LANGUAGE plpgsql STRICT SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 SET jit = off SET plan_cache_mode = force_generic_plan AS $body$
 ${BODY} $body$ $create$, home);
@@ -105,5 +128,5 @@ ${BODY} $body$ $create$, home);
     IF NOT has_function_privilege(caller, '${CHANGES}(pg_lsn)', 'EXECUTE') THEN EXECUTE format(allow, caller); END IF;
   END LOOP;
   PERFORM set_config('search_path', search_path, true);
-END $grants$;`
+${isOptional ? GIVE_UP : ''}END $grants$;`
 }

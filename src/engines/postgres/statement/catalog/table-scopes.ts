@@ -161,6 +161,8 @@ class Walk {
     if (entries.some(entry => SYSTEM_SCHEMA.test(entry.schema))) return false
     const { scopes } = this.#catalog
     if (scopes.mayChangeUnseen(name.name)) return false
+    // Reading by table looks no families up, but a foreign partition is also an obstacle of its parents.
+    if (!this.#writes && entries.some(entry => entry.obstacle !== undefined)) return false
     if (!entries.every(entry => scopes.isView(entry.schema, name.name))) this.#scopes.add(scopes.scopeOf(name.name))
     // A literal may be converted to the type of a row or of an array column. That runs the checks of domains inside,
     // so the types are followed, too.

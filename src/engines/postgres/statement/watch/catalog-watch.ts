@@ -47,7 +47,7 @@ export interface CatalogWatchOptions {
   readonly cluster: Cluster
   readonly nodes: () => readonly CatalogSource[]
   readonly clock: Clock
-  /** Whether to find out which tables each statement uses. That takes time. */
+  /** Whether `scopes: 'tables'` needs the tables of each statement, with all their partitions. That takes time. */
   readonly tableScopes: boolean
   readonly log: OperatorLog
   /** Makes an idle process ask its servers again. Never rejects. */
@@ -102,6 +102,13 @@ export class CatalogWatch {
   /** Whether the last word on the catalog was the primary's. */
   get isPrimarys(): boolean {
     return this.#known.isPrimarys
+  }
+
+  /** Whether all knowledge, including that of a lookup in progress, shows the primary's catalog from after `time`. */
+  isNewerThan(time: number): boolean {
+    const { checked, isAllChecked, isOutdated, isPrimarys } = this.#known
+    const isLookupOlder = this.#learning !== undefined && this.#learningSince <= time
+    return checked.at > time && isAllChecked && isPrimarys && !isOutdated && !isLookupOlder
   }
 
   /** Has these names looked up soon. */

@@ -1,0 +1,40 @@
+import { expect, test } from 'vitest'
+import { LogBudget } from './log-budget.js'
+
+/** Reads a part of the log every 100 ms, for 1 ms each, until `endsAt`. Returns the length of each rest. */
+function restsOf(budget: LogBudget, savedMs: (now: number) => number, endsAt: number): number[] {
+  const rests: number[] = []
+  for (let now = 0; now < endsAt; now += 100) {
+    const restsAt = now
+    budget.saved(savedMs(now))
+    budget.spent(1, now)
+    while (budget.isResting(now)) now += 100
+    if (now > restsAt) rests.push(now - restsAt)
+  }
+  return rests
+}
+
+test('2,500 records a second are decoded without a rest, and so is one burst', () => {
+  const budget = new LogBudget()
+  expect(budget.decoded(25_000, 0)).toBe(false)
+  for (let now = 100; now < 60_000; now += 100) expect(budget.decoded(250, now)).toBe(false)
+})
+
+test('after more, it rests until the rate is kept again', () => {
+  const budget = new LogBudget()
+  expect(budget.decoded(30_000, 0)).toBe(true)
+  expect([11_999, 12_000].map(now => budget.isResting(now))).toEqual([true, false])
+})
+
+test('while the moved reads outweigh the reading of the log, it never rests', () => {
+  expect(restsOf(new LogBudget(), () => 1.1, 200_000)).toEqual([])
+})
+
+test('otherwise its rests double up to a minute', () => {
+  expect(restsOf(new LogBudget(), () => 0.9, 200_000)).toEqual([10_000, 20_000, 40_000, 60_000, 60_000])
+})
+
+test('after a window with a gain, the next rest is short again', () => {
+  const savedMs = (now: number) => (now > 45_000 && now < 60_000 ? 1.5 : 0)
+  expect(restsOf(new LogBudget(), savedMs, 75_000)).toEqual([10_000, 20_000, 10_000])
+})

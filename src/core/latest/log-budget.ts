@@ -1,0 +1,64 @@
+/**
+ * Decides when a process must leave the primary's log alone, because reading it would cost the primary too much.
+ *
+ * Every process has the primary decode the log for itself. So an import would cost the primary more to decode than to run, and
+ * a process with only cheap reads, or with few reads per commit, would add more work than it moves to replicas.
+ */
+
+const RECORDS_PER_SECOND = 2_500
+const BURST_RECORDS = 25_000
+/** The cost and the savings are compared after the log has been followed for this long. Milliseconds. */
+const WINDOW_MS = 10_000
+/** A longer time between two lookups is a gap in the traffic, and does not count for the window. Milliseconds. */
+const LONGEST_GAP_MS = 1_000
+/** The rests after consecutive windows that have saved too little. The last one repeats. */
+const RESTS_MS = [10_000, 20_000, 40_000, 60_000] as const
+
+const msToPayFor = (records: number): number => (1_000 * records) / RECORDS_PER_SECOND
+
+export class LogBudget {
+  #restsUntil = Number.NEGATIVE_INFINITY
+  /** The time at which the records decoded so far are within the rate. */
+  #paidAt = Number.NEGATIVE_INFINITY
+  #spentAt = Number.NEGATIVE_INFINITY
+  #window = { followedMs: 0, gainMs: 0 }
+  #losses = 0
+
+  isResting(now: number): boolean {
+    return now < this.#restsUntil
+  }
+
+  rest(now: number, ms: number): void {
+    this.#restsUntil = Math.max(this.#restsUntil, now + ms)
+  }
+
+  /** The primary has decoded `records`. Returns whether that begins a rest. */
+  decoded(records: number, now: number): boolean {
+    this.#paidAt = Math.max(this.#paidAt, now) + msToPayFor(records)
+    const isExceeded = this.#paidAt - now > msToPayFor(BURST_RECORDS)
+    if (isExceeded) this.rest(now, this.#paidAt - now)
+    return isExceeded
+  }
+
+  /** A replica serves a read that would otherwise have kept the primary busy for `ms`. */
+  saved(ms: number): void {
+    this.#window.gainMs += ms
+  }
+
+  /** Reading a part of the log has kept the primary busy for `ms`. At the end of a window with a loss, a rest begins. */
+  spent(ms: number, now: number): void {
+    this.#window.gainMs -= ms
+    this.#window.followedMs += Math.min(now - this.#spentAt, LONGEST_GAP_MS)
+    this.#spentAt = now
+    if (this.#window.followedMs < WINDOW_MS) return
+
+    if (this.#window.gainMs < 0) this.lost(now)
+    else this.#losses = 0
+    this.#window = { followedMs: 0, gainMs: 0 }
+  }
+
+  /** Begins a rest that is longer than the one before. */
+  lost(now: number): void {
+    this.rest(now, RESTS_MS[Math.min(this.#losses++, RESTS_MS.length - 1)]!)
+  }
+}
