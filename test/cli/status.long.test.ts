@@ -9,6 +9,7 @@ import type { NodeStatus } from '../../src/engines/postgres/index.js'
 import { type Finding, findingsOf as findingsOfCluster } from '../../src/engines/sql/admin/findings.js'
 import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { pgBouncerMissing, startPgBouncer } from '../support/pgbouncer.js'
+import { whilePaused } from '../support/replicas.js'
 import { tlsMissing, tlsOnly } from '../support/tls-only.js'
 import { CompiledCli, type Finished } from './compiled-cli.js'
 
@@ -244,6 +245,16 @@ describe('tidemark status', () => {
     expect(after.stdout).not.toContain('stranger')
     expect(after.stdout).toMatch(new RegExp(`^${idOf('replica-1')} .* used`, 'm'))
     expect(after.stdout).not.toContain('not used')
+  })
+
+  test('it names the tables whose commits a lagging replica lacks', async () => {
+    await cluster.query('primary', (await cli.run(['grants', 'postgres'])).stdout)
+    await cluster.query('primary', 'create table visits (n int); create table orders (n int); create table products (n int)')
+    await whilePaused(cluster, async () => {
+      for (const table of ['orders', 'visits', 'visits']) await cluster.query('primary', `insert into ${table} values (1), (2)`)
+      const { stdout } = await cli.run(['status', ...cluster.urls])
+      expect(stdout).toContain('has not applied commits to visits (2), orders (1)\n')
+    })
   })
 
   test('--authority shows the authority and the primary that it names; a wrong one is an error at once', async () => {

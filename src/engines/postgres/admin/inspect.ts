@@ -26,6 +26,8 @@ export interface ServerFacts {
   /** The WAL receiver's state. `undefined`: no receiver runs, or the user may not see it. */
   readonly receiver: string | undefined
   readonly replayPaused: boolean
+  /** The LSN that a standby has applied. */
+  readonly replayed?: string | undefined
   /** The values of PostgreSQL's settings, by name. Times are in milliseconds, as in `pg_settings`. */
   readonly settings: Readonly<Record<string, string>>
   /** Facts about the replication with other regions. `undefined`: the server's database has no table `tidemark_regions`. */
@@ -78,6 +80,7 @@ select current_setting('server_version') as version,
     or has_function_privilege(${schema ? `'${OWNER}'` : 'current_user'}, 'pg_read_file(text)', 'EXECUTE') as may_read,
   case when pg_is_in_recovery() then ${schema ? receiver(schema) : '(select status from pg_stat_wal_receiver)'} end as receiver,
   case when pg_is_in_recovery() then pg_is_wal_replay_paused() else false end as paused,
+  case when pg_is_in_recovery() then pg_last_wal_replay_lsn()::text end as replayed,
   ${SHOWN_ENTRIES} as shown,
   (select json_object_agg(name, setting) from pg_settings where name in ('synchronous_commit', 'fsync', 'full_page_writes',
     'hot_standby', 'hot_standby_feedback', 'max_standby_streaming_delay', 'recovery_min_apply_delay', 'restore_command',
@@ -93,6 +96,7 @@ interface FactsRow {
   readonly may_read: boolean
   readonly receiver: string | null
   readonly paused: boolean
+  readonly replayed: string | null
   readonly shown: string | null
   readonly settings: Readonly<Record<string, string>>
 }
@@ -148,6 +152,7 @@ async function queryFacts(client: pg.Client): Promise<ServerFacts> {
     hasGrants: rights[0]!.schema !== null,
     receiver: row.receiver ?? undefined,
     replayPaused: row.paused,
+    replayed: row.replayed ?? undefined,
     settings: row.settings,
     incarnation: `${row.system}/${row.started}`,
     entries: entriesIn(row.shown),

@@ -6,6 +6,7 @@ import { nodeSpecs } from '../node-specs.js'
 import { tidemark } from '../tidemark.js'
 import { groupByRegion } from './group-by-region.js'
 import { inspect } from './inspect.js'
+import { findLackingTables } from './lacking-tables.js'
 import { findLateRegions } from './late-regions.js'
 import { ADVICE, examined } from './server-problems.js'
 
@@ -21,11 +22,12 @@ export function postgresAdmin(urls: readonly string[], config: AdminConfig): Adm
     const all = await Promise.all(specs.map(async spec => ({ spec, inspection: await inspect(spec, driver) })))
     const groups = groupByRegion(all, systems)
     const late = await findLateRegions(all, driver)
+    const lacking = await Promise.all(groups.map(({ servers }) => findLackingTables(servers, driver)))
     const others = groups.filter(({ region }) => region !== undefined).length - 1
-    return groups.map(({ region, servers }) => ({
+    return groups.map(({ region, servers }, index) => ({
       region,
       servers: servers.map(({ spec, inspection }) =>
-        examined(spec.id, inspection, region === undefined ? undefined : { others, late }),
+        examined(spec.id, inspection, region === undefined ? undefined : { others, late }, lacking[index]!.get(spec.id)),
       ),
       open: () => tidemark({ ...config, nodes: servers.map(({ spec }) => ({ name: spec.id, config: spec.clientConfig })) }),
     }))

@@ -6,6 +6,7 @@ import { connectionProblem, type LoginAdvice } from '../../sql/admin/connection-
 import { isPrimary, longLag, otherBounds, secondWriter, unusable } from '../../sql/admin/findings.js'
 import { BALANCING_PGPOOL } from '../connections/identify/pgpool.js'
 import type { Inspection, InspectionFailure, ServerFacts } from './inspect.js'
+import { type LackingTables, lackingTablesProblems } from './lacking-tables.js'
 import { regionProblems } from './region-problems.js'
 import { tlsAdvice } from './tls-advice.js'
 
@@ -37,8 +38,13 @@ export interface RegionOfSeveral {
   readonly late: ReadonlyMap<string, readonly string[]>
 }
 
-/** `several`: the server's region, if there are several regions. */
-export function examined(name: string, inspection: Inspection, several?: RegionOfSeveral): ExaminedServer {
+/** `several`: the server's region, if there are several regions. `lacking`: see `lacking-tables.ts`. */
+export function examined(
+  name: string,
+  inspection: Inspection,
+  several?: RegionOfSeveral,
+  lacking?: LackingTables,
+): ExaminedServer {
   const facts = 'facts' in inspection ? inspection.facts : undefined
   return {
     name,
@@ -51,6 +57,7 @@ export function examined(name: string, inspection: Inspection, several?: RegionO
     },
     problems: (status, hasPrimary) => [
       ...nodeProblems(inspection, status, hasPrimary),
+      ...lackingTablesProblems(lacking, status),
       ...otherBounds(facts?.entries, status),
       ...(isPrimary(status) && facts?.region !== undefined
         ? regionProblems(facts.region, several?.others ?? 0, several?.late.get(name) ?? [], facts.user)
