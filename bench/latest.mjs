@@ -33,7 +33,7 @@ export async function run({ quick, progress }) {
     await data.create()
     await writer.query(tableLogGrantsFor([new URL(primary).username]))
     await cluster.caughtUp()
-    const pools = { latest: await open(), 'latest by table': await open({ latestByTable: true }) }
+    const pools = { latest: await open({ latestByTable: false }), 'latest by table': await open({ latestByTable: true }) }
     const context = { data, slotMs, primaryPort: Number(new URL(primary).port) }
     progress('warming up')
     // V8 compiles a function only after thousands of calls.

@@ -24,7 +24,6 @@ export class Tables {
       await this.#writer.query(`CREATE TABLE ${name} (id int PRIMARY KEY, version int NOT NULL) WITH (fillfactor = 50)`)
       await this.#writer.query(`INSERT INTO ${name} SELECT i, 0 FROM generate_series(0, ${ROWS - 1}) i`)
     }
-    // Otherwise autovacuum would analyse the new tables during some turn, which counts as a change of all tables.
     await this.#writer.query('ANALYZE')
   }
 

@@ -6,8 +6,8 @@ import { createInterface } from 'node:readline'
 
 const COMMAND = join(import.meta.dirname, '..', '..', 'dist', 'bundle', 'cli.js')
 
-export function startProxyProcess(urls, options = [], env = {}) {
-  const args = [COMMAND, 'proxy', '--listen', '0', '--drain-timeout', '0', ...options]
+export function startProxyProcess(urls, options = [], env = {}, command = COMMAND) {
+  const args = [command, 'proxy', '--listen', '0', '--drain-timeout', '0', ...options]
   return start(args, urls[0], { ...env, TIDEMARK_PROXY_URLS: urls.join(' ') })
 }
 

@@ -22,7 +22,7 @@ export interface Stage {
 
 /** Runs `work` on a new deployment at low lag. */
 export async function withFreshStart<T>(
-  { servers, accounts }: Stage,
+  { servers, accounts }: Pick<Stage, 'servers' | 'accounts'>,
   options: DeploymentOptions,
   work: (deployment: Deployment, mix: Mix) => Promise<T>,
 ): Promise<T> {
