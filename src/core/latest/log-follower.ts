@@ -135,7 +135,10 @@ export class LogFollower<L extends Lease, N extends EngineNode<L>> {
     const { clock, monitor, warn } = this.#context
     this.#followed = undefined
     this.obstacle = error instanceof LogUnavailable ? error.message : undefined
-    if (this.#isOnDemand && this.obstacle !== undefined) return this.#budget.rest(clock.now(), UNAVAILABLE_MS)
+    if (this.#isOnDemand && this.obstacle !== undefined) {
+      this.#budget.rest(clock.now(), UNAVAILABLE_MS)
+      return
+    }
 
     if (this.#isOnDemand) this.#budget.lost(clock.now())
     else this.#budget.rest(clock.now(), RETRY_MS)

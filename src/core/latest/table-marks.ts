@@ -76,11 +76,12 @@ export class TableMarks {
   /** The greatest mark of these tables, or of a commit whose tables are not known yet. */
   markOf(tables: readonly string[]): bigint {
     let greatest = this.#everything
+    if (this.#unread.upTo > greatest) greatest = this.#unread.upTo
     for (const table of tables) {
       const mark = this.#marks.get(table)
       if (mark !== undefined && mark > greatest) greatest = mark
     }
-    return this.#unread.upTo > greatest ? this.#unread.upTo : greatest
+    return greatest
   }
 
   #change(transaction: string, tables: readonly string[] | undefined): void {

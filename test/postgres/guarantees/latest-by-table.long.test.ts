@@ -225,9 +225,9 @@ describe('what is not understood counts as a change of everything', () => {
   test('a table with a foreign partition, even if a hint sends its read to a replica', async () => {
     const { db } = await open()
     const read = (table: string) => db.pool.query(`/* tidemark: replica */ SELECT FROM ONLY ${table}`).then(() => last?.node)
+    await read('spread')
     await pauseWithMarks(db, 'quiet', 'near')
     await until(async () => (await read('quiet')) === 'replica-1', 'the hinted read is served by table')
-    await until(async () => (await read('spread'), await read('quiet')) === 'replica-1', 'its names are known')
     expect(await read('spread')).toBe('primary')
   })
 
