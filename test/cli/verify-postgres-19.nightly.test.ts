@@ -1,11 +1,14 @@
-/** `tidemark verify` on the newest PostgreSQL that Tidemark supports, which the other tests do not run on. */
+/** `tidemark verify` and a failover on the newest PostgreSQL that Tidemark supports, which the other tests do not run on. */
 import { execFileSync } from 'node:child_process'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { expect, onTestFinished, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { grantsFor } from '../../src/engines/postgres/server/grants.js'
+import { startCluster } from '../../src/testing/index.js'
 import { programsOf } from '../../src/testing/postgres/packaged-programs.js'
 import { INSTALL_TIMEOUT_MS, installDependencies } from '../examples/install-example.js'
+import { DEFAULT_POLL_TIMEOUT, openDatabase, until } from '../support/database.js'
 import { CompiledCli } from './compiled-cli.js'
 
 /** PostgreSQL refuses to run as root, so the programs must then be readable for other users. */
@@ -35,3 +38,32 @@ test.runIf(HAS_BUILD)('no path misses a write on PostgreSQL 19 (only on Linux)',
   expect([code, stderr]).toEqual([0, ''])
   expect(JSON.parse(stdout)).toMatchObject({ conclusive: true, violations: 0, skipped: [] })
 })
+
+test.runIf(HAS_BUILD)(
+  'a WAL receiver that is only connecting is no sign of the old primary',
+  { timeout: INSTALL_TIMEOUT_MS },
+  async () => {
+    vi.stubEnv('TIDEMARK_POSTGRES_BIN', await installPostgres())
+    onTestFinished(() => void vi.unstubAllEnvs())
+    const cluster = await startCluster({ replicas: 2 })
+    onTestFinished(() => cluster.close())
+    await cluster.query('primary', "CREATE TABLE notes (id int); CREATE ROLE app LOGIN PASSWORD 'pw'; GRANT ALL ON notes TO app")
+    await cluster.query('primary', grantsFor(['app']))
+    await cluster.caughtUp()
+
+    await cluster.freeze('primary')
+    await cluster.query('replica-2', 'SELECT pg_terminate_backend(pid) FROM pg_stat_wal_receiver')
+    const connecting = () => cluster.query('replica-2', "SELECT FROM pg_stat_wal_receiver WHERE status = 'connecting'")
+    await until(async () => (await connecting()).length === 1, 'the standby is connecting')
+    await cluster.promote('replica-1', { repoint: false })
+
+    for (const login of [{}, { username: 'app', password: 'pw' }]) {
+      const nodes = cluster.nodes.map(name => ({ name, url: Object.assign(new URL(cluster.url(name)), login).href }))
+      const db = await openDatabase(cluster, { ...DEFAULT_POLL_TIMEOUT, nodes, logger: { warn() {} } })
+      onTestFinished(() => db.close())
+      await until(() => db.status()[2]!.role === 'replica', 'the standby has answered')
+      await expect.poll(() => db.pool.query('INSERT INTO notes VALUES (1)').then(({ rowCount }) => rowCount, String)).toBe(1)
+    }
+    await cluster.kill('primary')
+  },
+)

@@ -6,7 +6,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import type { TidemarkConfig } from '../../src/engines/mysql/index.js'
 import { type Cluster, startMysqlCluster } from '../../src/testing/index.js'
 import { listen } from '../core/fixtures.js'
-import { portOf, withPort } from '../support/database.js'
+import { portOf, until, withPort } from '../support/database.js'
 import { freezableClock } from '../support/freezable-clock.js'
 import { describeEachFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
 import { expectOwnConnectionsToEnd } from '../support/own-connections-end.js'
@@ -51,6 +51,24 @@ describeEachFlavor('behind one address', flavor => {
       'SELECT count(*) FROM t',
       async () => (await cluster.query('primary', OWN)).map(({ pid }) => pid),
     )
+  })
+
+  test('16 million calls of UUID_SHORT() are no restart, for a running process or a new one', async () => {
+    const timelines = listen('tidemark:primary')
+    const { db } = await open(cluster)
+    const transaction = await db.pool.promise().getConnection()
+    await transaction.query('BEGIN')
+    await transaction.query(WRITE, [100])
+
+    await cluster.query('primary', 'DO BENCHMARK(1 << 24, UUID_SHORT())')
+    await open(cluster)
+    const polledBefore = db.status()[0]!.applied
+    await cluster.query('primary', WRITE, [101])
+    await until(() => db.status()[0]!.applied !== polledBefore, 'the primary was polled again')
+
+    await transaction.query('COMMIT')
+    transaction.release()
+    expect(timelines.map(({ lineage }) => lineage)).toEqual([timelines[0]!.lineage, timelines[0]!.lineage])
   })
 
   test('after a blue/green switch, writes go on', async () => {

@@ -1,4 +1,5 @@
 /** A replica is promoted while a process is idle or has not started, by mistake or in a failover: who gets its writes? */
+import { createConnection } from 'mysql2'
 import { expect, onTestFinished, test } from 'vitest'
 import type { Tidemark, TidemarkConfig } from '../../src/engines/mysql/index.js'
 import { type Cluster, startMysqlCluster } from '../../src/testing/index.js'
@@ -39,6 +40,19 @@ async function writerOf(db: Tidemark): Promise<string | undefined> {
   return cluster.nodes.find(node => portOf(cluster.url(node)) === port)
 }
 
+/** Connects as a backup or CDC tool does, which the server lists among its replicas. */
+async function readBinaryLog(node: string): Promise<void> {
+  const tool = createConnection(cluster.url(node)).on('error', () => {})
+  onTestFinished(() => tool.destroy())
+  await tool
+    .promise()
+    .query("SET @master_binlog_checksum = 'NONE', @source_binlog_checksum = 'NONE', @mariadb_slave_capability = 4")
+  tool.createBinlogStream({ serverId: 900, masterId: 0, filename: '', binlogPos: 4, flags: 0 }).on('error', () => {})
+  const isListed = async () =>
+    (await cluster.query(node, "SELECT id FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%'")).length === 2
+  await until(isListed, 'the tool reads beside the replica')
+}
+
 describeEachFlavor('a promotion that a process has not watched', flavor => {
   test('the old primary is writable again before the first write on the new one: neither gets writes', async () => {
     await start(flavor, 1)
@@ -72,6 +86,35 @@ describeEachFlavor('a promotion that a process has not watched', flavor => {
     await cluster.query('replica-1', 'STOP REPLICA')
     await cluster.start('primary')
     expect(await writerOf(await opened())).toMatch(BOTH_NAMED)
+  })
+
+  test('a detached replica without a write is no rival of a primary that goes on, but is one of a primary that has crashed', async () => {
+    await start(flavor, 1)
+    const idle = await openedIdle()
+    await runAll(cluster, 'replica-1', ...PROMOTE)
+    await cluster.query('primary', WRITE, [++ids])
+    expect(await writerOf(await opened())).toBe('primary')
+    await expect.poll(() => writerOf(idle)).toBe('primary')
+
+    await cluster.kill('primary')
+    await cluster.start('primary')
+    const afterCrash = await opened()
+    expect(await writerOf(afterCrash)).toMatch(BOTH_NAMED)
+    await cluster.query('primary', WRITE, [++ids])
+    await expect.poll(() => writerOf(afterCrash)).toBe('primary')
+  })
+
+  test('without a configured primary, a writable replica gets no writes, whether it is listed first or answers alone', async () => {
+    await start(flavor, 1)
+    await cluster.query('replica-1', 'SET GLOBAL read_only = OFF')
+    const listed = { primary: undefined, replicas: undefined, nodes: ['replica-1', 'primary'].map(name => nodeOf(cluster, name)) }
+    expect(await writerOf(await opened(listed))).toBe('primary')
+
+    await cluster.stop('primary')
+    const db = await opened(listed)
+    expect(await writerOf(db)).toMatch(/no primary is known/)
+    await cluster.start('primary')
+    await expect.poll(() => writerOf(db)).toBe('primary')
   })
 
   test('a stray gets no writes while a replica receives from the unreachable primary, but does once that stops', async () => {
@@ -111,6 +154,7 @@ describeEachFlavor('a promotion that a process has not watched', flavor => {
     await runAll(cluster, 'replica-1', ...PROMOTE)
 
     await until(() => running.status().some(({ problem }) => problem?.includes('is a stray')), 'the stray is known')
+    await readBinaryLog('replica-1')
     expect(await writerOf(running)).toBe('primary')
     for (const db of [idle, await opened()]) expect(await writerOf(db)).toMatch(BOTH_NAMED)
   })

@@ -112,7 +112,7 @@ export class Cluster extends ClusterPositions {
    */
   observe(node: Node, seen: Observation): void {
     // Even a late poll counts here, because the answers that overtake it lack this fact.
-    node.position.noteCascade(seen)
+    node.position.noteReceiver(seen)
     const isLate = seen.sentAt < node.health.observedAt
     // Behind a balanced address, a late answer may be the newest one of its server.
     if (isLate && node.balanced) this.noteServer(node, seen)
@@ -443,17 +443,30 @@ export class Cluster extends ClusterPositions {
     if (former === undefined) this.#restoreFormer = this.#saveSystem()
     this.#leaveSystem([...answers.keys()])
     if (this.system === former) this.#restoreFormer!()
-    this.resume(() => {
-      for (const [node, seen] of answers) this.observe(node, seen)
-    })
+    this.#observeAgain(answers)
     return true
   }
 
+  /** Starts afresh if the first answer was not from the cluster's system. Returns whether it has. */
+  #settleSystem(): boolean {
+    const answers = this.#systemCheck.settle(this.#lastPrimary)
+    if (answers === undefined) return false
+    this.#leaveSystem([...answers.keys()])
+    this.#observeAgain(answers)
+    return true
+  }
+
+  #observeAgain(answers: ReadonlyMap<Node, Observation>): void {
+    this.resume(() => {
+      for (const [node, seen] of answers) this.observe(node, seen)
+    })
+  }
+
   #choose(): void {
-    if (this.#isEntering || this.#followSwitch()) return
+    if (this.#isEntering || this.#settleSystem() || this.#followSwitch()) return
     const choice = this.#succession.decide()
     const chosen = choice.action === 'use' ? choice.claim : undefined
-    this.dispute = choice.action === 'refuse' ? whyNoPrimary(choice.refusal) : undefined
+    this.dispute = choice.action === 'refuse' ? whyNoPrimary(choice.refusal) : this.#systemCheck.dispute
     // While the chosen server's timeline gets its new number, the old primary gets no writes: the chosen one would lack them.
     if (chosen === undefined && choice.action !== 'keep') this.primary = undefined
     this.#follow(chosen)

@@ -12,7 +12,8 @@ import { whyNoPrimary } from './why-refused.js'
 type Server = Partial<
   Pick<Claim, 'decided' | 'isStray' | 'restartedAt' | 'senders'> & Record<'unanswered' | 'observedAt' | 'record', number>
 > & {
-  readonly cascade?: Node['position']['cascade']
+  /** When a standby's WAL receiver was first seen, and when it has replaced another. */
+  readonly receiver?: { readonly sourceSince: number; readonly pointedAt?: number }
   readonly writes?: number
   readonly follows?: number
 }
@@ -29,14 +30,14 @@ interface Process {
 function evidenceOf(servers: readonly Server[], { starts, hasRested, by }: Process = {}): Evidence {
   const claims = new Claims()
   const nodes = servers.map((server, i) => {
-    const { writes, follows, decided = 0, unanswered = 0, observedAt = 100, record, cascade, ...ofClaim } = server
+    const { writes, follows, decided = 0, unanswered = 0, observedAt = 100, record, receiver, ...ofClaim } = server
     const timelineId = writes ?? follows!
     const timeline = lineageOf(SYSTEM, timelineId)
     const node = new Node({ id: 'abcd'[i]! })
     node.noteIdentity(answer(writes ? 'primary' : 'replica', 0, 0, { incarnation: node.id }))
     if (unanswered === 0) node.setProblem(undefined)
     Object.assign(node.health, { reachable: unanswered === 0, unanswered, observedAt })
-    Object.assign(node.position, { timeline, decided, record: record ?? timelineId, cascade })
+    Object.assign(node.position, { timeline, decided, record: record ?? timelineId, ...receiver })
     if (writes) {
       const before = { at: 10 * timelineId - 5, applied: 0n, timeline, incarnation: node.id, role: 'replica' } as const
       claims.enter(node, timelineId, timeline, answer('primary', 0, 10 * timelineId, { decided, incarnation: node.id }), before)
@@ -54,13 +55,13 @@ const NEW = { writes: 2 }
 const SILENT = { ...OLD, unanswered: SILENT_AFTER }
 const RESTARTED = { ...OLD, restartedAt: 50 }
 const STRAY = { ...NEW, isStray: true }
-const WITH_CASCADE = { ...NEW, senders: { pids: ['7'], sincePromotion: 0, lastReplayedAt: undefined } }
-/** As a user without `pg_monitor` sees b. The WAL sender 7 was there while `incarnation` was a standby. */
-const withSenders = (pids: string[], incarnation = 'b') => ({
+const withSenders = (count: number, sincePromotion?: number) => ({
   ...NEW,
-  senders: { pids, sincePromotion: undefined, lastReplayedAt: undefined },
-  cascade: { incarnation, pids: ['7'], sentAt: 0 },
+  senders: { count, sincePromotion, lastReplayedAt: undefined },
 })
+const WITH_CASCADE = withSenders(1, 0)
+const CASCADING = { follows: 2, receiver: { sourceSince: 0 } }
+const POINTED = { follows: 2, receiver: { sourceSince: 31, pointedAt: 30 } }
 const [OF_OLD, OF_NEW] = [{ follows: 1 }, { follows: 2 }]
 const decided = (server: Server, number = 1) => ({ ...server, decided: number })
 const STARTS = { starts: true } as const
@@ -85,6 +86,8 @@ test.for<[string, string, Server[], Process?]>([
   ['start: refuse split-brain', 'after a rest, its answer alone proves nothing', [OLD, NEW], RESTED],
   ['start: refuse split-brain', 'after a rest, nor does its restart', [RESTARTED, NEW], RESTED],
   ['start: refuse split-brain', 'only a cascading standby follows', [OLD, WITH_CASCADE, OF_NEW], STARTS],
+  ['start: refuse split-brain', 'a backup has connected as well', [OLD, withSenders(2, 1), OF_NEW], STARTS],
+  ['start: use b', 'the older WAL senders are too few', [OLD, withSenders(2, 1), OF_NEW, OF_NEW], STARTS],
   ['start: use a', 'a standby outweighs a cascading one', [OLD, WITH_CASCADE, OF_OLD, OF_NEW], STARTS],
 
   ['decision: use b', 'another process has chosen the stray', [OLD, decided(STRAY)]],
@@ -92,8 +95,9 @@ test.for<[string, string, Server[], Process?]>([
   ['decision: use b', "an operator's does not wait for a poll", [OLD, decided(NEW, 1_000)]],
 
   ['followed: use b', 'a standby was pointed at the stray', [OLD, STRAY, OF_NEW]],
-  ['followed: use b', 'one of its WAL senders is new', [OLD, withSenders(['7', '8']), OF_NEW, OF_NEW]],
-  ['followed: use b', 'a process ID from before its restart means nothing', [OLD, withSenders(['7'], 'earlier'), OF_NEW]],
+  ['followed: use b', 'one of its standbys has a new WAL receiver', [OLD, withSenders(2), CASCADING, POINTED]],
+  ['followed: use b', 'that counts beside an older WAL sender', [OLD, withSenders(2, 1), POINTED]],
+  ['followed: use b', "the standby's unlisted source was pointed at it", [OLD, withSenders(1, 1), CASCADING]],
   ['followed: use b', 'against a decision for the primary', [decided(OLD), NEW, OF_NEW]],
   ['followed: use c', 'against a decision for a third', [OLD, decided(STRAY), { writes: 3 }, { follows: 3 }]],
   ['followed: refuse split-brain', 'two write the followed timeline', [OLD, NEW, NEW, OF_NEW]],
@@ -111,7 +115,9 @@ test.for<[string, string, Server[], Process?]>([
 
   ['incumbent: use a', 'beside a promoted server', [OLD, NEW]],
   ['incumbent: use a', 'it is polled before a decision counts', [OLD, decided(NEW)]],
-  ['incumbent: use a', 'the promoted server had its only WAL sender as a standby', [OLD, withSenders(['7']), OF_NEW]],
+  ['incumbent: use a', 'a standby has kept its WAL receiver, beside a backup', [OLD, withSenders(2), CASCADING]],
+  ['incumbent: use a', 'the same with pg_monitor', [OLD, withSenders(2, 1), CASCADING]],
+  ['incumbent: use a', 'the cascading standby has stopped', [OLD, withSenders(0, 0), { ...CASCADING, unanswered: 1 }]],
   ['incumbent: use a', 'beside the old primary', [NEW, OLD, OF_OLD]],
   ['incumbent: use a', 'the operator outweighs a standby', [decided(OLD, 1_000), NEW, OF_NEW]],
   ['incumbent: keep', 'it has missed two polls', [{ ...OLD, unanswered: 2 }, NEW]],

@@ -132,7 +132,7 @@ function start(evidence: Evidence): Choice {
   const best = decided.length === 1 ? decided : decided.filter(claim => isFollowed(claim, witnesses))
   if (best.length > 1) return refuse('start', { kind: 'split-brain', writers, followed: 'each' })
 
-  const one = best[0] ?? soleOfCluster(decided)
+  const one = best[0] ?? soleOfCluster(decided, nodes)
   if (one === undefined) return refuse('start', { kind: 'split-brain', writers, followed: whyUnfollowed(decided, nodes) })
   if (decided.some(rival => rival !== one && mayHaveOnlyCascade(one, rival)))
     return refuse('start', { kind: 'split-brain', writers, followed: 'cascade' })

@@ -8,9 +8,10 @@
  * **Why an outdated answer does no harm.** A standby that was pointed at the server after its last answer is overlooked until
  * the next poll. That is the same as if it had been pointed there a moment later.
  *
- * **How PostgreSQL shows it.** A cascading standby keeps its WAL sender through the promotion, and one that is pointed at the
- * server gets a new one. Only `pg_monitor` shows when a sender began, but every user sees its process ID. So a sender is also
- * known to be older than the promotion if a poll has listed it while the server was a standby.
+ * **How PostgreSQL shows it.** A cascading standby keeps its connection through the promotion, and one that is pointed at the
+ * server opens a new one. Every user sees the process ID of a standby's WAL receiver, so a process that was polling knows whether
+ * the receiver is older than the promotion. Otherwise `pg_monitor` shows when the promoted server's WAL senders began. A new
+ * sender alone proves nothing, because a backup tool has one too.
  *
  * **Known limit.** A cascading PostgreSQL standby that has reconnected since the promotion looks as if it was pointed. Without
  * `pg_monitor`, so does one that has connected since this process last saw its upstream server as a standby.
@@ -41,21 +42,18 @@ export function withoutCascades(older: Claim, claims: readonly Claim[], nodes: r
 
 /** Whether all standbys of the server are known to have followed it since before its promotion. */
 export function hasOnlyCascade(claim: Claim, nodes: readonly Node[]): boolean {
-  const { seen, standbyUntil, since } = claim
+  const { senders, standbyUntil = Number.NEGATIVE_INFINITY, since } = claim
   const followers = followersOf(claim, nodes)
   if (followers.length === 0) return false
-  if (seen.executed === undefined) return hasOnlyOldSenders(claim)
-  if (standbyUntil === undefined) return false
-  return followers.every(({ position }) => position.pointedAt <= standbyUntil && position.sourceSince < since)
-}
 
-/** Whether the server has WAL senders, and all are known to be older than its promotion. */
-function hasOnlyOldSenders({ senders, seen, node }: Claim): boolean {
-  if (senders === undefined || senders.pids.length === 0) return false
-  if (senders.sincePromotion !== undefined) return senders.sincePromotion === 0
+  const hasReconnected = followers.some(({ position }) => position.pointedAt > standbyUntil)
+  const wasWatched = claim.standbyUntil !== undefined && followers.every(({ position }) => position.sourceSince < since)
+  if (senders?.sincePromotion === undefined) return wasWatched && !hasReconnected
 
-  const { cascade } = node.position
-  return cascade?.incarnation === seen.incarnation && senders.pids.every(pid => cascade.pids.includes(pid))
+  const olderSenders = senders.count - senders.sincePromotion
+  if (senders.sincePromotion === 0) return olderSenders > 0 || (wasWatched && !hasReconnected)
+  // The new senders may belong to backups, unless the older ones are too few to serve these standbys.
+  return !hasReconnected && olderSenders >= (wasWatched ? 1 : followers.length)
 }
 
 /**
@@ -97,7 +95,7 @@ export function stillFollowed(promoted: Claim, nodes: readonly Node[]): StillFol
  * primary, or if it is connected to the promoted server but has diverged. The number of WAL senders there rules out the latter.
  */
 function streamingElsewhere({ senders, timelineId }: Claim, standbys: readonly Node[]): Node | undefined {
-  if (senders === undefined || standbys.length <= senders.pids.length || !standbys.every(isReceiving)) return undefined
+  if (senders === undefined || standbys.length <= senders.count || !standbys.every(isReceiving)) return undefined
   return standbys.find(({ position }) => Math.floor(splitTimeline(position.timeline!)!.timelineId) < Math.floor(timelineId))
 }
 

@@ -69,14 +69,19 @@ export function isBehindConfigured(claim: Claim, rival: Claim): boolean {
 }
 
 /**
- * Returns the configured primary if every other writable server is a stopped replica, or belongs to another cluster because
- * it shares no source UUID with the configured primary.
+ * Returns the configured primary if every other writable server is a stopped or detached replica, or belongs to another cluster
+ * because it shares no source UUID with the configured primary.
  */
-export function soleOfCluster(writers: readonly Claim[]): Claim | undefined {
-  const known = [...(writers.find(({ node }) => node.definesCluster)?.seen.executed?.highest.keys() ?? [])]
+export function soleOfCluster(writers: readonly Claim[], nodes: readonly Node[]): Claim | undefined {
+  const configured = writers.find(({ node }) => node.definesCluster)
+  if (configured === undefined) return undefined
+
+  const known = [...(configured.seen.executed?.highest.keys() ?? [])]
   const isOfOtherCluster = ({ seen: { executed } }: Claim) => known.length > 0 && !known.some(uuid => executed?.highest.has(uuid))
-  const members = writers.filter(claim => claim.node.definesCluster || !(isStoppedReplica(claim) || isOfOtherCluster(claim)))
-  return members.length === 1 && members[0]!.node.definesCluster ? members[0] : undefined
+  const isDetached = (claim: Claim) => isLeftBehindBy(claim, configured) && !isFollowed(claim, nodes)
+  const isRival = (claim: Claim) =>
+    claim.node.definesCluster || !(isStoppedReplica(claim) || isDetached(claim) || isOfOtherCluster(claim))
+  return writers.some(claim => claim !== configured && isRival(claim)) ? undefined : configured
 }
 
 /**
@@ -84,6 +89,18 @@ export function soleOfCluster(writers: readonly Claim[]): Claim | undefined {
  * not show that, because a new primary has none until its first write. But a failover removes the channel, or stops it after
  * it has lost its source.
  */
-function isStoppedReplica({ seen: { executed } }: Claim): boolean {
-  return executed?.isSuspended === true && executed.own.every(uuid => numberIn(executed.highest, uuid) === 0n)
+function isStoppedReplica(claim: Claim): boolean {
+  return claim.seen.executed?.isSuspended === true && hasNeverCommitted(claim)
+}
+
+/**
+ * Whether the server has never taken a write, while the configured primary has gone on. More commits alone do not show that: an
+ * old primary that returns after a crash also has commits that its successor never received. But it has made none since its start.
+ */
+function isLeftBehindBy(claim: Claim, configured: Claim): boolean {
+  return configured.seen.hasCommittedSinceStart === true && isBehindConfigured(claim, configured) && hasNeverCommitted(claim)
+}
+
+function hasNeverCommitted({ seen: { executed } }: Claim): boolean {
+  return executed?.own.every(uuid => numberIn(executed.highest, uuid) === 0n) === true
 }

@@ -44,6 +44,67 @@ describe('while the configured primary has not answered', () => {
   })
 })
 
+describe('without a configured primary', () => {
+  const ANSWERS = {
+    primary: answer('primary', 100, 0),
+    standby: answer('replica', 100, 0),
+    importer: answer('primary', 100, 0, { isSubscriber: true }),
+    logical: answer('primary', 500, 0, { system: '8', isSubscriber: true }),
+    stranger: answer('primary', 500, 0, { system: '9' }),
+    strangersStandby: answer('replica', 500, 0, { system: '9' }),
+  }
+  type Id = keyof typeof ANSWERS
+
+  function started(answering: Id[], silent: Id[] = []) {
+    const cluster = new SeparateServers([...answering, ...silent].map(id => ({ id })))
+    const hear = (id: Id) => cluster.observe(cluster.node(id), ANSWERS[id])
+    cluster.resume(() => {
+      answering.forEach(hear)
+      for (const id of silent) fallSilent(cluster, id)
+    })
+    return { cluster, hear }
+  }
+
+  test.each<[Id[], Id[], Id | undefined]>([
+    [['logical', 'primary'], [], 'primary'],
+    [['stranger', 'primary', 'standby'], [], 'primary'],
+    [['logical', 'importer', 'standby'], [], 'importer'],
+    [['strangersStandby', 'primary'], [], 'primary'],
+    [['primary'], ['standby'], 'primary'],
+    [['importer'], [], 'importer'],
+    [['logical'], ['primary'], undefined],
+    [['stranger', 'standby'], ['primary'], undefined],
+    [['stranger', 'primary'], [], undefined],
+    [['stranger', 'importer', 'standby'], [], undefined],
+  ])('%j answer and %j do not: the primary is %s', (answering, silent, primary) => {
+    for (const order of [answering, answering.toReversed()]) expect(started(order, silent).cluster.primary?.id).toBe(primary)
+  })
+
+  test('a logical replica gets nothing until the primary answers, also after a poll that does not tell of subscriptions', () => {
+    const { cluster, hear } = started(['logical'], ['primary'])
+    cluster.observe(cluster.node('logical'), answer('primary', 500, 1, { system: '8' }))
+    expect(cluster.dispute).toMatch(/logical accepts writes, but may be a logical replica of primary/)
+    hear('primary')
+    expect([cluster.primary?.id, cluster.dispute, cluster.node('logical').usable]).toEqual(['primary', undefined, false])
+  })
+
+  test('a dispute names both servers, and ends when one is chosen or removed', () => {
+    const [{ cluster }, other] = [started(['stranger', 'primary']), started(['stranger', 'primary']).cluster]
+    expect(cluster.dispute).toMatch(/stranger and primary belong to different systems/)
+    cluster.appoint(cluster.node('primary'), true)
+    other.remove(other.node('stranger'))
+    for (const each of [cluster, other]) expect([each.primary?.id, each.writable]).toEqual(['primary', true])
+  })
+
+  test('the server in use gives way to a primary with a standby, but not to a lone server', () => {
+    const { cluster, hear } = started(['stranger'], ['primary', 'standby'])
+    hear('primary')
+    expect(cluster.primary?.id).toBe('stranger')
+    hear('standby')
+    expect([cluster.primary?.id, cluster.writable]).toEqual(['primary', true])
+  })
+})
+
 describe('a new system behind the same addresses', () => {
   const GREEN = { system: '8', incarnation: 'green' }
 

@@ -8,6 +8,8 @@
  * also start while that server is down. So until then the first other answer counts. The exception is a server that takes
  * writes and was never promoted: it cannot be the configured primary's successor.
  *
+ * Without a configured primary, the servers' answers decide until each has given one (`likely-system.ts`).
+ *
  * **A blue/green switch** puts a new system behind the same addresses. Tidemark follows when the configured primary and
  * every other node that answers name that system: a restarted process would choose it, too. One wrong address never
  * suffices while the old system answers at another. After a failover, the primary in use must name the new system as well.
@@ -25,6 +27,7 @@ import type { Node, NodeProblem } from '../node/node.js'
 import type { Observation } from '../position/timeline.js'
 import { SILENT_AFTER } from './choose-primary.js'
 import { FIRST_TIMELINE_ID } from './claim.js'
+import { likelySystem } from './likely-system.js'
 
 /** What {@link SystemCheck} needs to know of its cluster. */
 export interface Members {
@@ -36,7 +39,11 @@ export interface Members {
 export class SystemCheck {
   /** The system identifier. `undefined`: no answer has counted yet. */
   system: string | undefined
+  /** Why there is no `system`, although servers have answered. */
+  dispute: string | undefined
   readonly #members: Members
+  /** Without a configured primary: the nodes of the first configuration, until their answers have settled the system for good. */
+  #electors: readonly Node[] | undefined
   #hasConfiguredAnswered = false
   readonly #answers = new WeakMap<Node, Observation>()
   #provisional: { readonly former: string; readonly silent: readonly Node[] } | undefined
@@ -45,6 +52,7 @@ export class SystemCheck {
 
   constructor(members: Members) {
     this.#members = members
+    if (!members.nodes.some(({ definesCluster }) => definesCluster)) this.#electors = [...members.nodes]
   }
 
   /** The system before a switch that may still be taken back. */
@@ -56,15 +64,42 @@ export class SystemCheck {
   learn(node: Node, seen: Observation): boolean {
     const { primary, appointed } = this.#members
     const assumed = this.system
-    this.#answers.set(node, seen)
+    // Only some answers tell of subscriptions.
+    const lacksSubscriptions = this.#electors !== undefined && seen.isSubscriber === undefined
+    this.#answers.set(node, lacksSubscriptions ? { ...seen, isSubscriber: this.#answers.get(node)?.isSubscriber } : seen)
     const isDefining = node.definesCluster && !this.#hasConfiguredAnswered
     this.#hasConfiguredAnswered ||= isDefining
     if (isRefusingReplica(seen) || this.#awaitedPrimary(node, seen) !== undefined) return false
     if (seen.role === 'replica' && seen.system === assumed) this.#provisional = undefined
     // A primary that begins to refuse position queries no longer reports its system identifier. It is still the primary.
     const decides = (isDefining && appointed === undefined) || (node === primary && seen.refusal !== undefined)
-    if (assumed === undefined || decides) this.system = seen.system
+    if ((assumed === undefined && this.dispute === undefined) || decides) this.system = seen.system
     return assumed !== undefined && assumed !== this.system
+  }
+
+  /**
+   * Without a configured primary, replaces the system of the first answer by the one that all answers speak for, or by none. Returns
+   * the last answers if it does. `inUse`: the last primary. `undefined`: the system stays.
+   */
+  settle(inUse: Node | undefined): ReadonlyMap<Node, Observation> | undefined {
+    if (this.#electors === undefined) return undefined
+
+    const { nodes, appointed } = this.#members
+    const answers = this.#answersOf(nodes)
+    const unheard = this.#electors.filter(node => nodes.includes(node) && !answers.has(node))
+    const likely = likelySystem({ answers, unheard, appointed, inUse: inUse && this.system })
+    if (likely === undefined) return undefined
+
+    const { system, dispute } = likely
+    const isChange = system !== this.system || dispute !== this.dispute
+    this.system = system
+    this.dispute = dispute
+    if (system !== undefined && unheard.length === 0 && inUse !== undefined) this.#electors = undefined
+    return isChange ? this.#answersOf(nodes.filter(node => node.health.reachable)) : undefined
+  }
+
+  #answersOf(nodes: readonly Node[]): ReadonlyMap<Node, Observation> {
+    return new Map(nodes.filter(node => this.#answers.has(node)).map(node => [node, this.#answers.get(node)!]))
   }
 
   /**
@@ -78,8 +113,7 @@ export class SystemCheck {
   #switchBack(): ReadonlyMap<Node, Observation> | undefined {
     if (this.#provisional === undefined) return undefined
     const { former, silent } = this.#provisional
-    const answering = this.#members.nodes.filter(node => node.health.reachable && this.#answers.has(node))
-    const answers = new Map(answering.map(node => [node, this.#answers.get(node)!]))
+    const answers = this.#answersOf(this.#members.nodes.filter(node => node.health.reachable))
     const witness = silent.find(node => answers.get(node)?.system === former)
     if (witness === undefined) return undefined
     this.#objections.set(witness, this.system)
@@ -122,6 +156,7 @@ export class SystemCheck {
 
     const { system } = seen
     if (system === this.system) return undefined
+    if (this.dispute !== undefined) return { reason: `is not used: ${this.dispute}` }
     if (this.#members.primary?.health.refusal !== undefined)
       return { reason: 'cannot be compared with a primary that reports no positions' }
 

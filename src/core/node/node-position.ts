@@ -31,14 +31,12 @@ export class NodePosition {
   namesTimeline = false
   /** The newest timeline ID that the node is known to have followed, or to have a record of. */
   record: number | undefined
-  /** The last `Observation.cascadePids`, which outlast a promotion. They mean nothing in another incarnation. */
-  cascade: { readonly incarnation: string; readonly pids: readonly string[]; readonly sentAt: number } | undefined
 
   /** The node's last reported GTID set. `undefined`: the server has no GTIDs. */
   executed: Executed | undefined
   /** The source UUID (*origin*) in `executed` that each timeline names. `undefined`: the node's GTID set proves nothing now. */
   origins: ReadonlyMap<string, string> | undefined
-  /** When the node was first seen to replicate from its present source, after another one. */
+  /** When the node was first seen to replicate from its present source, after another one. On PostgreSQL: with a new WAL receiver. */
   pointedAt = Number.NEGATIVE_INFINITY
   /** When the node was first seen to replicate from its present source, even if that was its first answer. */
   sourceSince = Number.POSITIVE_INFINITY
@@ -49,6 +47,7 @@ export class NodePosition {
   toldAt = Number.NEGATIVE_INFINITY
 
   readonly #balanced: boolean
+  #receiver: Pick<Observation, 'incarnation' | 'receiverPid' | 'sentAt'> | undefined
 
   constructor(balanced: boolean) {
     this.#balanced = balanced
@@ -102,10 +101,15 @@ export class NodePosition {
     this.record = Math.max(earlierRecord ?? 0, record ?? 0, epoch ?? 0)
   }
 
-  /** Records who streams from a standby, if this is the newest answer that reports it. */
-  noteCascade({ incarnation, cascadePids, sentAt }: Observation): void {
-    if (cascadePids === undefined || sentAt < (this.cascade?.sentAt ?? sentAt)) return
-    this.cascade = { incarnation, pids: cascadePids, sentAt }
+  /** Records a standby's WAL receiver, if this is the newest answer that reports one. Another source needs another receiver. */
+  noteReceiver(seen: Observation): void {
+    const known = this.#receiver
+    if (seen.receiverPid === undefined || seen.sentAt < (known?.sentAt ?? seen.sentAt)) return
+
+    this.#receiver = seen
+    if (known?.receiverPid === seen.receiverPid && known.incarnation === seen.incarnation) return
+    if (known !== undefined) this.pointedAt = seen.sentAt
+    this.sourceSince = seen.receivedAt
   }
 
   /** Records a GTID set and its source. What the set proves is decided by {@link credit}. */

@@ -52,10 +52,14 @@ export interface Observation {
   readonly promotion?: string | undefined
   /** @internal When a primary has started, in seconds on its own clock. Default: not reported in this answer. */
   readonly startedAt?: number | undefined
+  /** @internal Whether a server with GTIDs is known to have committed in this incarnation. Default false. */
+  readonly hasCommittedSinceStart?: boolean | undefined
   /** @internal Who streams from a promoted server. Default: not reported in this answer. */
   readonly senders?: Senders | undefined
-  /** @internal The process IDs of a standby's WAL senders. Default: not reported in this answer. */
-  readonly cascadePids?: readonly string[] | undefined
+  /** @internal The process ID of a standby's WAL receiver. Default: it has none, or this answer does not report it. */
+  readonly receiverPid?: string | undefined
+  /** @internal Whether the server has a subscription for logical replication. Default: not reported in this answer. */
+  readonly isSubscriber?: boolean | undefined
   /** On the timeline `epoch` of `system`: the offset up to which readers of this node see all writes. `undefined`: not known. */
   readonly applied: bigint | undefined
   /** @internal Up to which offset replicas can have a primary's log. Default: `applied`. */
@@ -81,8 +85,8 @@ export interface Observation {
 
 /** @internal The replication connections of a promoted server. `failover/followers.ts` says what they prove. */
 export interface Senders {
-  /** The process IDs of their WAL senders. */
-  readonly pids: readonly string[]
+  /** How many there are, without those that are known to serve no standby. */
+  readonly count: number
   /** How many of them were opened after the promotion. `undefined`: the user may not see that. */
   readonly sincePromotion: number | undefined
   /** The time of the last commit that the server has replayed, in seconds on the clock of the server that made it. */

@@ -31,10 +31,10 @@ import { functionAuthority } from '../sql/function-authority.js'
 import { joiningSpec, type MysqlNodeSpec, optionsOf, type TidemarkConfig } from './config.js'
 import { entryBoard } from './connections/entry-board.js'
 import { MysqlNode } from './connections/mysql-node.js'
+import { queryPositionRow } from './connections/server-start.js'
 import type { Driver } from './driver/driver.js'
 import { isFull, isLoginRefused, isRetryable, rerouteReasonOf } from './driver/driver-errors.js'
 import { onOwnWire } from './driver/wire.js'
-import { POSITION } from './server/internal-queries.js'
 import { incarnationOf } from './server/positions.js'
 
 /** `onNode` gets each node before it opens a connection. `readerSpec`: see `TwoPools.readerSpec`. */
@@ -92,8 +92,8 @@ function authorityOf(config: TidemarkConfig, driver: Driver, clock: Clock, timeo
   return {
     name: id,
     async ask() {
-      const [row] = await onOwnWire(driver, options, clock, timeoutMs, wire => wire.query(POSITION))
-      return { name: `the server behind ${id}`, isAt: ({ incarnation }) => incarnation === incarnationOf(row!) }
+      const row = await onOwnWire(driver, options, clock, timeoutMs, wire => queryPositionRow(sql => wire.query(sql)))
+      return { name: `the server behind ${id}`, isAt: ({ incarnation }) => incarnation === incarnationOf(row) }
     },
   }
 }

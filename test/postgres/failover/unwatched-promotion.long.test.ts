@@ -1,6 +1,7 @@
 /** A standby is promoted while a process is idle or has not started, by mistake or in a failover: who gets its writes? */
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import pg from 'pg'
 import { expect, onTestFinished, test } from 'vitest'
 import type { Tidemark, TidemarkConfig } from '../../../src/engines/postgres/index.js'
 import { grantsFor } from '../../../src/engines/postgres/server/grants.js'
@@ -67,12 +68,24 @@ async function cascadeFollows(): Promise<void> {
   await until(async () => (await hasFollowed()) === 1, 'the cascading standby follows')
 }
 
-/** Writes a note, and waits until the process knows that replica-1 has it. That answer is newer than this call. */
-async function untilPolledAgain(db: Tidemark): Promise<void> {
+/** Writes a note, and waits until the process knows that the standby has it. That answer is newer than this call. */
+async function untilPolledAgain(db: Tidemark, standby: string): Promise<void> {
   const [before] = await cluster.query<{ lsn: string }>('primary', 'SELECT pg_current_wal_insert_lsn() AS lsn')
   await cluster.query('primary', SAVE)
   await cluster.caughtUp()
-  await until(() => parseLsn(db.status()[1]!.applied ?? '0/0') > parseLsn(before!.lsn), 'replica-1 was polled again')
+  const applied = () => parseLsn(db.status().find(({ node }) => node === standby)!.applied ?? '0/0')
+  await until(() => applied() > parseLsn(before!.lsn), `${standby} was polled again`)
+}
+
+/** Opens the replication connections of a CDC tool, of a known backup tool, and of one that looks like a standby. */
+async function connectTools(node: string, names = ['debezium', 'pg_basebackup', 'unknown']): Promise<void> {
+  for (const name of names) {
+    const replication = name === 'debezium' ? 'database' : 'true'
+    const config = { connectionString: cluster.url(node, { direct: true }), replication, application_name: name }
+    const tool = new pg.Client(config).on('error', () => {})
+    await tool.connect()
+    onTestFinished(() => tool.end())
+  }
 }
 
 async function promoteWithCascade(): Promise<void> {
@@ -121,6 +134,7 @@ test('a cascading standby does not speak for its promoted upstream server, until
   await cluster.caughtUp()
   const idle = await openIdle()
   await promoteWithCascade()
+  await connectTools('replica-1')
 
   for (const db of [idle, await open(), await openModest()]) {
     expect(await writerOf(db)).toMatch(BOTH_NAMED)
@@ -148,8 +162,9 @@ test('a running process keeps its primary beside a stray with a cascading standb
   await expect.poll(() => writerOf(running)).toBe('primary')
 
   startWalWriter()
+  await connectTools('replica-1')
   const started = await open()
-  await expect.poll(() => writerOf(started)).toBe('primary')
+  for (const db of [started, running]) await expect.poll(() => writerOf(db)).toBe('primary')
   expect(await cluster.query('replica-1', 'SELECT FROM notes')).toEqual([])
 })
 
@@ -164,15 +179,16 @@ test('a running process without pg_monitor keeps its primary too, until a standb
   await cluster.restart('replica-2')
   await cluster.query('primary', SAVE)
   await cluster.caughtUp()
-  await untilPolledAgain(modest)
+  for (const standby of ['replica-2', 'replica-1']) await untilPolledAgain(modest, standby)
 
   await promoteWithCascade()
+  await connectTools('replica-1')
   await until(() => modest.status()[2]!.timeline === 2, 'the process has seen whom the standby follows')
   for (const db of [modest, bare]) {
     await until(() => db.status()[1]!.role === 'primary', 'the process has seen the promotion')
     await expect.poll(() => writerOf(db)).toBe('primary')
   }
-  expect(await cluster.query('replica-1', 'SELECT FROM notes')).toHaveLength(2)
+  expect(await cluster.query('replica-1', 'SELECT FROM notes')).toHaveLength(3)
 
   await cluster.restart('replica-2')
   await expect.poll(() => writerOf(modest)).toBe('replica-1')
@@ -202,6 +218,7 @@ test('a promoted server gets no writes while a standby streams from the unreacha
   const idle = await open({ idleAfterMs: 1, ...DEFAULT_POLL_TIMEOUT })
   await until(() => idle.status().every(({ ageMs, usable }) => usable && ageMs > 200), 'the process is idle')
   await cluster.query('replica-1', 'SELECT pg_promote()')
+  await connectTools('replica-1', ['debezium', 'pg_basebackup'])
   await cluster.cut('primary')
 
   const processes = [await open({ ...DEFAULT_POLL_TIMEOUT, connectTimeoutMs: 1_000 }), idle]
@@ -211,6 +228,19 @@ test('a promoted server gets no writes while a standby streams from the unreacha
 
   await cluster.kill('primary')
   for (const db of processes) await expect.poll(() => writerOf(db)).toBe('replica-1')
+})
+
+test('replicas serve reads, and a failover is followed, although the list of WAL senders is revoked', async () => {
+  await start(1)
+  await cluster.query('primary', 'REVOKE EXECUTE ON FUNCTION pg_stat_get_wal_senders() FROM PUBLIC')
+  await cluster.caughtUp()
+  const db = await openAs('app', { guarantee: 'latest' })
+  const servedBy = () => db.pool.query('SELECT FROM notes').then(() => db.stats().reads.byRung)
+  await expect.poll(servedBy).toHaveProperty('replica')
+
+  await cluster.kill('primary')
+  await cluster.promote('replica-1')
+  await expect.poll(() => writerOf(db)).toBe('replica-1')
 })
 
 test('after a failover, new processes use the followed server, even if the old primary comes back writable', async () => {

@@ -21,12 +21,13 @@ import type { Observation, Role } from '../../../core/position/timeline.js'
 import type { Clock } from '../../../core/support/clock.js'
 import { isServerError } from '../driver/driver-errors.js'
 import { type Filter, queryLogFilters } from '../server/filters.js'
-import { GROUP, POSITION, type Row, type RunQuery, variablesIn } from '../server/internal-queries.js'
+import { GROUP, type Row, type RunQuery, variablesIn } from '../server/internal-queries.js'
 import { isWritable, type Member } from '../server/pair.js'
 import { doubtfulOrigins, executedOf, incarnationOf, refusalOf, type Surroundings, SYSTEM } from '../server/positions.js'
 import { queryReplication, type Replication, replayAgeMsOf } from '../server/replication.js'
 import { LogStartWatch } from './log-start-watch.js'
 import { type PairPeer, PairWatch } from './pair-watch.js'
+import { queryPositionRow } from './server-start.js'
 
 /** While a server's life and `read_only` stay, it is asked again for its source and its group after these times. */
 const REPLICATION_MS = 250
@@ -132,7 +133,7 @@ export class Observer {
     const refusal = refusalOf(row, around)
     const seen = { ...known, system: SYSTEM, applied: undefined, isReadOnly: around.isPrimary && !isWritable(row) }
     return refusal === undefined
-      ? { ...seen, epoch: undefined, executed: executedOf(row, around) }
+      ? { ...seen, epoch: undefined, executed: executedOf(row, around), hasCommittedSinceStart: Number(row.commits) > 0 }
       : { ...seen, epoch: 1, refusal }
   }
 
@@ -167,22 +168,21 @@ export class Observer {
 
   /** See {@link Peer.takesWrites}. */
   async takesWrites(query: RunQuery, alone: boolean): Promise<boolean> {
-    const [row] = await query(POSITION)
-    return isWritable(row!) && !(alone && (await this.#factsOf(query, row!)).follows)
+    const row = await queryPositionRow(query)
+    return isWritable(row) && !(alone && (await this.#factsOf(query, row)).follows)
   }
 
   /** See {@link Peer.replicatesFrom}. */
   async replicatesFrom(query: RunQuery, member: Member): Promise<boolean> {
     const { server } = member
-    const [row] = await query(POSITION)
-    const { follows, source = server } = await this.#factsOf(query, row!)
-    return (follows ?? !isWritable(row!)) && source === server && !this.pair.hasLeftBehind(member, row!)
+    const row = await queryPositionRow(query)
+    const { follows, source = server } = await this.#factsOf(query, row)
+    return (follows ?? !isWritable(row)) && source === server && !this.pair.hasLeftBehind(member, row)
   }
 
   /** See {@link PairPeer.refreshPair}. */
   async refreshPair(query: RunQuery): Promise<void> {
-    const [row] = await query(POSITION)
-    await this.#factsOf(query, row!)
+    await this.#factsOf(query, await queryPositionRow(query))
   }
 
   /** Whether a read-only server is still the primary. */

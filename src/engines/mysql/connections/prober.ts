@@ -11,6 +11,7 @@ import { SYSTEM } from '../server/positions.js'
 import type { Lease } from './lease.js'
 import type { Observer } from './observer.js'
 import { type OwnConnections, onLease, useLease } from './own-connections.js'
+import { withExactStart } from './server-start.js'
 
 const TURNED_AWAY = "does not let the monitor connect, so its position is queried through the application's pool."
 
@@ -95,9 +96,12 @@ export class Prober {
   }
 
   async #query({ wire, checked }: Lease, internalQuery: string, method: 'observe' | 'observeForReads'): Promise<Observation> {
-    const sentAt = this.#context.clock.now()
-    const [row] = await wire.query(checked.row.life === undefined ? PLAIN_CHECK : internalQuery)
-    const seen = await this.#context.observer[method](sql => wire.query(sql), { life: checked.row.life, ...row }, sentAt)
+    const { clock, cluster, observer } = this.#context
+    const query = (sql: string) => wire.query(sql)
+    const sentAt = clock.now()
+    const [answer] = await query(checked.row.life === undefined ? PLAIN_CHECK : internalQuery)
+    const row = await withExactStart(query, internalQuery, answer!, cluster.primary === undefined)
+    const seen = await observer[method](query, { life: checked.row.life, ...row }, sentAt)
     return { ...seen, connectedAt: checked.seen.sentAt }
   }
 

@@ -9,7 +9,7 @@ export type Row = Readonly<Record<string, string | null | undefined>>
 /** Runs a statement on one connection, and resolves to its rows. */
 export type RunQuery = (sql: string) => Promise<readonly Row[]>
 
-/** `UUID_SHORT()` holds the time of the server's start. So it tells two lives of a server apart. 16 million calls look like a restart. */
+/** `UUID_SHORT()` holds the time of the server's start. So it tells two lives of a server apart: see `server-start.ts`. */
 const INCARNATION = "CONCAT_WS('/', @@global.server_id, @@hostname, @@port, UUID_SHORT() >> 24) AS life"
 
 /**
@@ -28,6 +28,15 @@ const CONNECTION =
 export const POSITION = `SELECT ${INCARNATION}, ${GTIDS} LIMIT 1`
 export const LOCATE = `SELECT ${GTIDS} LIMIT 1`
 export const CHECK = `SELECT ${INCARNATION}, ${CONNECTION}, ${GTIDS} LIMIT 1`
+
+const STATUS = '/*!80000 performance_schema.global_status */ /*M! information_schema.GLOBAL_STATUS */'
+
+/** Both times are those of the statement's start, so their difference is exact. `commits` is 0 until the first one since the start. */
+const START = `UNIX_TIMESTAMP() AS now, (SELECT VARIABLE_VALUE FROM ${STATUS} WHERE VARIABLE_NAME = 'Uptime') AS uptime,
+  (SELECT SUM(VARIABLE_VALUE) FROM ${STATUS} WHERE VARIABLE_NAME IN ('Binlog_cache_use', 'Binlog_stmt_cache_use')) AS commits`
+
+/** Adds the server's start to `POSITION` or `CHECK`. */
+export const withStart = (sql: string): string => sql.replace('SELECT', `SELECT ${START},`)
 
 /** For a server that speaks MySQL's protocol and refuses the queries above. */
 export const PLAIN_CHECK = 'SELECT DATABASE() AS db, @@version AS version, @@read_only AS read_only LIMIT 1'

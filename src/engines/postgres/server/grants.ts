@@ -84,7 +84,7 @@ CREATE OR REPLACE FUNCTION %I.server(
 DECLARE
   timeline text;
 BEGIN
-  received_timeline := (SELECT received_tli FROM pg_stat_wal_receiver);
+  received_timeline := (SELECT received_tli FROM pg_stat_wal_receiver WHERE status <> 'connecting');
   checkpointer_started := (SELECT backend_start FROM pg_stat_activity WHERE backend_type = 'checkpointer');
   IF with_history THEN
     newest_timeline := (SELECT max(left(name, 8)) FROM pg_ls_waldir() WHERE name ~ '^[0-9A-F]{8}');
