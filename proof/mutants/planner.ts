@@ -56,7 +56,7 @@ export const PLANNER_MUTANTS: readonly SourceMutant[] = [
     ],
     ['guard-commits', '[STATEMENT, BEGIN, ROLLBACK]', '[STATEMENT]', LEAVES_NOTHING],
     ['guard-keeps-locks', ', PREPARED_FREE_LOCKS])', '])', LEAVES_NOTHING],
-    ['unprepared-guard-keeps-locks', '[STATEMENT, FREE_LOCKS, ', '[STATEMENT, ', MESSAGES],
+    ['unprepared-guard-keeps-locks', '?? FREE_LOCKS)', '?? [])', MESSAGES],
     [
       'dropped-unlock-counts',
       '!isUnlocked(unlock)',
@@ -69,7 +69,7 @@ export const PLANNER_MUTANTS: readonly SourceMutant[] = [
       '[BEGIN]',
       rules('several reads in one text count as a write if their code writes'),
     ],
-    ['guard-of-several-commits', '[UNDO]', '[COMMIT]', LEAVES_NOTHING],
+    ['guard-of-several-commits', '[undo]', '[COMMIT]', LEAVES_NOTHING],
     [
       'pooled-commits-open-transaction',
       'if (isIdle === true && (targets',

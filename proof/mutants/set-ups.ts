@@ -1,9 +1,21 @@
-/** When a listener's statements may be replayed after a reset. */
+/** What a reset keeps of a connection's setup, and when a listener's statements may be replayed. */
 import { mutantsOf, type SourceMutant } from './mutant.js'
 
 const unit = (name: string) => ['src/engines/sql/connections/repeated-set-up.test.ts', name] as const
+const lasting = (name: string) => ['test/rules/lasting-set-up.long.test.ts', name] as const
+const NOTIFIED = lasting('on PostgreSQL a notification during the reset arrives')
+const ONCE = lasting('its settings and listeners are restored')
 
 export const SET_UP_MUTANTS: readonly SourceMutant[] = [
+  ...mutantsOf('src/engines/postgres/server/reset-statements.ts', [['reset-drops-channels', '...listen,', '', NOTIFIED]]),
+  ...mutantsOf('src/engines/postgres/connections/application/lasting-state.ts', [
+    ['repeated-set-up-misses-notification', 'if (!STATES.get(connection)?.listen.length)', 'if (true)', NOTIFIED],
+    ['reset-lets-lock-go', "[takeAll(locks, 'xact_lock'), UNLOCK,", '[UNLOCK,', lasting('on PostgreSQL a migration waits for')],
+  ]),
+  ...mutantsOf('src/engines/sql/connections/one-time-listeners.ts', [
+    ['one-time-listener-writes-again', 'hasTemporary || MAY_LEAVE_STATE.test(text)', 'true', ONCE],
+    ['one-time-listener-is-forgotten', 'pool.rawListeners(event).includes(listener)', 'true', ONCE],
+  ]),
   ...mutantsOf('src/engines/sql/connections/repeated-set-up.ts', [
     [
       'replay-repeats-write',

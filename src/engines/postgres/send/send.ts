@@ -4,6 +4,7 @@ import type pg from 'pg'
 import { Position } from '../../../core/position/position.js'
 import type { Observation } from '../../../core/position/timeline.js'
 import { nextTick } from '../../../core/support/timers.js'
+import { lastingStateOf } from '../connections/application/lasting-state.js'
 import type { Lease } from '../connections/application/lease.js'
 import { refusalOfText, settingsToApply } from '../connections/application/transaction-settings.js'
 import type { PooledRow } from '../connections/identify/pooler.js'
@@ -130,6 +131,7 @@ function factsOf(lease: Lease, sendable: Sendable): Facts {
     isPooled,
     short: shortQueriesOf(lease),
     preparesCleanUp,
+    lasting: preparesCleanUp ? undefined : lastingStateOf(connection),
     isIdle: isAnswered ? (connection.getTransactionStatus?.() ?? 'I') === 'I' : undefined,
     standsAlone: statement.isMulti || statement.copyTo || keepsPortal || lacksValues || queryClassOf(connection) === undefined,
     hasValues,

@@ -11,15 +11,28 @@ import { BOOL } from './own-types.js'
 
 export const UNLOCK = 'SELECT pg_catalog.pg_advisory_unlock_all()'
 
-export const RESETS = [
-  'CLOSE ALL',
-  'SET SESSION AUTHORIZATION DEFAULT',
-  'RESET ROLE',
-  'RESET ALL',
-  'UNLISTEN *',
-  UNLOCK,
-  'DISCARD TEMP',
-]
+/** What keeps the channels and locks of a connection's setup: see `connections/application/lasting-state.ts`. */
+export interface LastingState {
+  readonly listen: readonly string[]
+  /** Releases all other advisory locks. */
+  readonly unlock: readonly string[]
+}
+
+const NOTHING_LASTS: LastingState = { listen: [], unlock: [UNLOCK] }
+
+/** They must share a transaction. */
+export function resetStatements({ listen, unlock } = NOTHING_LASTS): readonly string[] {
+  return [
+    'CLOSE ALL',
+    'SET SESSION AUTHORIZATION DEFAULT',
+    'RESET ROLE',
+    'RESET ALL',
+    'UNLISTEN *',
+    ...listen,
+    ...unlock,
+    'DISCARD TEMP',
+  ]
+}
 
 export interface PreparedRow {
   readonly name: string

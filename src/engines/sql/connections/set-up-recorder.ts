@@ -1,13 +1,11 @@
 import { EventEmitter, errorMonitor } from 'node:events'
 import { isObject } from '../../../core/support/describe-value.js'
+import { type SentStatement, sentBy } from './sent-statement.js'
 import { isSqlError, SENDING_METHODS } from './statement-watch.js'
 
 type Method = (...args: unknown[]) => unknown
 
-interface Sent {
-  readonly method: string
-  readonly text: unknown
-  readonly values: unknown
+interface Sent extends SentStatement {
   /** Whether the server has refused it. The listener has tolerated that, or the connection would have been closed. */
   isRefused: boolean
 }
@@ -67,7 +65,7 @@ export class SetUpRecorder {
   }
 
   #record(method: string, args: unknown[]): unknown {
-    const sent = sentBy(method, args)
+    const sent = { ...sentBy(method, args), isRefused: false }
     this.#sent?.push(sent)
 
     const noteEnd = (error: unknown) => {
@@ -85,11 +83,4 @@ export class SetUpRecorder {
     else if (result instanceof EventEmitter) result.on(errorMonitor, noteEnd)
     return result
   }
-}
-
-function sentBy(method: string, [input, second]: unknown[]): Sent {
-  const options = Object(input) as { text?: unknown; sql?: unknown; values?: unknown }
-  const values = (typeof second === 'function' ? undefined : second) ?? options.values
-  const text = options.text ?? options.sql ?? input
-  return { method, text, values: Array.isArray(values) ? [...values] : values, isRefused: false }
 }

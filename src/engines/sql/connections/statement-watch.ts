@@ -15,6 +15,7 @@ import { isConnectError } from '../../../core/execution/connect-errors.js'
 import { setImmediate } from '../../../core/support/timers.js'
 import { inThisContext } from './callers-context.js'
 import { doesNothing } from './does-nothing.js'
+import { noteSetUpStatement } from './one-time-listeners.js'
 
 /** Only mysql2 has the last two. */
 export const SENDING_METHODS = ['query', 'execute', 'changeUser']
@@ -99,7 +100,12 @@ export class StatementWatch {
     const isInherited = !Object.hasOwn(connection, name)
 
     const send: Method = (...args) => method.apply(connection, args)
-    const watched: Method = (...args) => (patch.watch === undefined ? send(...args) : patch.watch.#follow(send, args))
+    const watched: Method = (...args) => {
+      if (patch.watch === undefined) return send(...args)
+
+      noteSetUpStatement(connection, name, args)
+      return patch.watch.#follow(send, args)
+    }
     const left: Record<string, Patch> | undefined = Reflect.get(connection, LEFT_PATCHES)
     const earlier = left?.[name]
     const isInPlace = earlier !== undefined && !earlier.watch && (method === earlier.wrapper || method === earlier.watched)

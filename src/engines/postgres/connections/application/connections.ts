@@ -463,17 +463,26 @@ export class Connections {
   /** Queries the identity and the position of a connection's server. Rejects if it does not respond in time. */
   check(connection: Connection, hold?: Promise<void>): Promise<Tag> {
     this.#setUps.hooksCalled(connection)
-    if (this.#check.tagOf(connection) === undefined) {
-      // Besides failing the query, the driver emits "error". Without a listener that would end the process.
-      connection.on('error', error => this.#onBroken(connection, error))
-      connection.on('end', () => this.#onBroken(connection))
+    if (this.#check.tagOf(connection) !== undefined) return this.#check.run(connection, hold)
+
+    // Besides failing the query, the driver emits "error". Without a listener that would end the process.
+    connection.on('error', error => this.#onBroken(connection, error))
+    connection.on('end', () => this.#onBroken(connection))
+    return this.#checkNew(connection, hold)
+  }
+
+  async #checkNew(connection: Connection, hold: Promise<void> | undefined): Promise<Tag> {
+    const inTime = (work: Promise<void>) => {
+      const deadline = this.deadlines.forOpening(() => destroy(connection))
+      return work.finally(() => deadline.cancel())
     }
 
     const setUp = this.#setUps.takeFirstSetUp(connection)
-    if (setUp === undefined) return this.#check.run(connection, hold)
+    if (setUp !== undefined) await inTime(setUp)
 
-    const deadline = this.deadlines.forOpening(() => destroy(connection))
-    return setUp.finally(() => deadline.cancel()).then(() => this.#check.run(connection, hold))
+    const tag = await this.#check.run(connection, hold)
+    if (this.#setUps.hasOnlySetUp(connection)) await inTime(this.#resets.noteLastingState(connection, tag))
+    return tag
   }
 
   /**

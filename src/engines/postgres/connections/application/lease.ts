@@ -3,7 +3,6 @@
 import type { Lease as EngineLease } from '../../../../core/execution/engine.js'
 import type { Role } from '../../../../core/position/timeline.js'
 import { type Connection, setPipelined } from '../../driver/driver.js'
-import type { Plan } from '../../driver/steps.js'
 import type { InternalQueries } from '../../server/internal-queries.js'
 import type { ServerIdentity } from '../../server/position-query.js'
 import { isCleanUpIntact } from '../../server/reset-statements.js'
@@ -62,7 +61,7 @@ export interface Tag {
   /** Only through a pooler. */
   readonly parameters: TrackedParameters | undefined
   /** Only through a pooler: see `planPooledReset`. */
-  readonly resetPlan: Plan | undefined
+  readonly resetPlan: readonly string[] | undefined
   broken: boolean
   /** As long as this promise is pending, the connection stays open and does not go back to the pool. */
   ending?: Promise<void>
@@ -78,6 +77,8 @@ export interface Tag {
    * or replaced them: it would probably do so again, and each time costs an error in the server's log and a round trip.
    */
   preparesCleanUp: boolean
+  /** Whether the setup has been repeated after a reset. */
+  isSetUpAgain?: boolean
   readonly openedAt: number
   /** When the connection was opened, or when its last reset began. */
   cleanAt: number

@@ -7,8 +7,6 @@
  */
 import { type Connection, OWN_TYPES, preparedCount, sendAndWait } from '../../driver/driver.js'
 import { breaksConnection } from '../../driver/driver-errors.js'
-import { planReset } from '../../driver/plan.js'
-import type { Plan } from '../../driver/steps.js'
 import { resetConnection } from './reset-connection.js'
 
 interface Setting {
@@ -24,8 +22,11 @@ UNION ALL SELECT 'role', pg_catalog.current_setting('role')`
 /** `RESET ALL` does not touch these. */
 const NOT_RESET = new Set(['role', 'transaction_isolation', 'transaction_read_only', 'transaction_deferrable'])
 
-/** Call it before the connection's first user. `undefined`: the connection must be closed in place of a reset. */
-export async function planPooledReset(connection: Connection): Promise<Plan | undefined> {
+/**
+ * Returns the statements that restore the settings. Call it before the connection's first user. `undefined`: the connection must
+ * be closed in place of a reset.
+ */
+export async function planPooledReset(connection: Connection): Promise<readonly string[] | undefined> {
   let settings: readonly Setting[]
   try {
     settings = (await sendAndWait(connection, { text: SESSION_SETTINGS, types: OWN_TYPES })).rows
@@ -38,11 +39,11 @@ export async function planPooledReset(connection: Connection): Promise<Plan | un
   // The role may come from the pooler or from the application's setup, so it is not known which role must repeat the setup.
   if (settings.some(({ name, setting }) => name === 'role' && setting !== 'none')) return undefined
 
-  return planReset(settings.filter(({ name }) => !NOT_RESET.has(name)).map(statementFor))
+  return settings.filter(({ name }) => !NOT_RESET.has(name)).map(statementFor)
 }
 
 /** Resolves to whether the connection can be used again. */
-export async function resetPooled(connection: Connection, plan: Plan | undefined): Promise<boolean> {
+export async function resetPooled(connection: Connection, plan: readonly string[] | undefined): Promise<boolean> {
   if (plan === undefined) return false
 
   const prepared = preparedCount(connection)

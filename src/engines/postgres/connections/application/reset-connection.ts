@@ -1,9 +1,10 @@
 /** Resets a connection for its next user, except for the driver's prepared statements (`server/reset-statements.ts`). */
 import { type Connection, destroy, forgetPrepared, send, sendAndWait } from '../../driver/driver.js'
-import { PREPARED_RESET_ALONE, RESET_ALONE } from '../../driver/plan.js'
+import { PREPARED_RESET_ALONE, planReset } from '../../driver/plan.js'
 import { sendPlan } from '../../driver/send-plan.js'
 import type { Plan, Reply } from '../../driver/steps.js'
 import { isCleanUpIntact, type PreparedRow } from '../../server/reset-statements.js'
+import { lastingStateOf } from './lasting-state.js'
 
 /** Clears the values that `lastval()` and `currval()` would show from earlier users. If that fails, closes the connection. */
 export function forgetSequences(connection: Connection): void {
@@ -23,9 +24,9 @@ export async function resetDirect(connection: Connection, tag: { preparesCleanUp
   await resetConnection(connection)
 }
 
-/** Resets the connection. If it rejects, the connection must be closed. */
-export async function resetConnection(connection: Connection, plan = RESET_ALONE): Promise<void> {
-  const rows = await sendReset(connection, plan)
+/** Resets the connection, and then restores settings. If it rejects, the connection must be closed. */
+export async function resetConnection(connection: Connection, restoring: readonly string[] = []): Promise<void> {
+  const rows = await sendReset(connection, planReset(restoring, lastingStateOf(connection)))
   if (rows === undefined) throw new Error('the connection could not be reset')
   await finishReset(connection, rows)
 }

@@ -6,9 +6,10 @@
  */
 import type { Clock } from '../../../../core/support/clock.js'
 import { settleWithin } from '../../../../core/support/settle-within.js'
-import { type Connection, destroy } from '../../driver/driver.js'
+import { type Connection, destroy, sendAndWait } from '../../driver/driver.js'
 import type { PoolMode } from '../identify/pool-mode.js'
-import type { PooledLease } from './lease.js'
+import { holdLocksOnce, keepLastingState, queryLastingState, withNotificationsHeld } from './lasting-state.js'
+import type { PooledLease, Tag } from './lease.js'
 import { renewClient } from './lent-client.js'
 import { resetPooled } from './pooled-reset.js'
 import { resetDirect } from './reset-connection.js'
@@ -108,8 +109,34 @@ export class Resets {
     }
     if (parameters !== undefined) await parameters.restore()
 
-    renewClient(connection)
-    if (!this.#setUps.isEmpty) await this.#setUps.repeat(connection)
+    if (this.#setUps.isEmpty) renewClient(connection)
+    else await withNotificationsHeld(connection, () => this.#setUpAgain(connection, tag))
     return true
+  }
+
+  async #setUpAgain(connection: Connection, tag: Tag): Promise<void> {
+    renewClient(connection)
+    await this.#setUps.repeat(connection)
+
+    // Nobody has waited for the promises of the first setup, which may have gone on after the check.
+    if (!tag.isSetUpAgain) await this.noteLastingState(connection, tag)
+    tag.isSetUpAgain = true
+
+    // Even if it is empty, its answer comes after those to statements that the setup's watch cannot follow, such as query objects.
+    await sendAndWait(connection, holdLocksOnce(connection))
+  }
+
+  /** Call it while the connection has no state but that of its setup. Rejects if the connection must be closed. */
+  async noteLastingState(connection: Connection, tag: Tag): Promise<void> {
+    const { pooler } = tag
+    const lasting = pooler?.mode === 'transaction' ? undefined : await queryLastingState(connection)
+    if (lasting === undefined) return
+
+    // A shared session may have shown what another client has left.
+    await pooler?.learnMode(() => this.#probeMode(connection)).catch(() => {})
+    if (pooler !== undefined && pooler.mode !== 'session') return
+
+    keepLastingState(connection, lasting)
+    tag.preparesCleanUp = false
   }
 }

@@ -8,9 +8,10 @@
  */
 import type pg from 'pg'
 import { IS_EMPTY } from '../../../sql/connections/empty-set-up.js'
+import { hasRecordings } from '../../../sql/connections/one-time-listeners.js'
 import { repeatSetUp } from '../../../sql/connections/repeated-set-up.js'
 import { awaitListeners } from '../../../sql/connections/statement-watch.js'
-import { type Connection, send } from '../../driver/driver.js'
+import type { Connection } from '../../driver/driver.js'
 import { rememberListeners } from './lent-client.js'
 
 /** A pool option: a last step of a new connection's setup, after the statements of its listeners. */
@@ -37,6 +38,8 @@ export class SetUps {
   readonly #before = new WeakMap<pg.ClientBase, Listening>()
   /** The listeners that the application adds to each new client: `client.on('error', …)` in most programs. */
   readonly #added = new WeakMap<pg.ClientBase, readonly (readonly [string | symbol, unknown])[]>()
+  /** The new clients that nobody has released yet. The application may have used any other one through its own pool. */
+  readonly #unused = new WeakSet<pg.ClientBase>()
   readonly #firstSetUps = new WeakMap<pg.ClientBase, Promise<void>>()
 
   /** `ownsPool`: only Tidemark takes connections from the pool, so all early statements on a new one are its listeners'. */
@@ -46,9 +49,11 @@ export class SetUps {
     const onConnect = (client: pg.PoolClient) => {
       // A repeated set-up has begun already, and has its own watch.
       if (ownsPool && !this.#before.has(client) && isHeard(pool)) this.#watchFirstSetUp(client)
+      if (!this.#before.has(client)) this.#unused.add(client)
       this.#begin(client)
     }
     pool.prependListener('connect', ownListener(onConnect))
+    if (!ownsPool) pool.on('release', (_, client) => this.#unused.delete(client))
   }
 
   /** Whether the application has neither a hook nor a `connect` listener to repeat. */
@@ -66,6 +71,11 @@ export class SetUps {
    */
   get canRepeat(): boolean {
     return (this.#pool.options as Hooks).Client === undefined
+  }
+
+  /** For a client's first check: whether it has a setup, and no other state. */
+  hasOnlySetUp(client: pg.ClientBase): boolean {
+    return this.#unused.has(client) && !this.isEmpty
   }
 
   /**
@@ -110,8 +120,6 @@ export class SetUps {
 
     await repeatSetUp(client, setUp, () => rememberListeners(client))
     this.hooksCalled(client)
-    // An empty statement. Its answer also comes after those to statements that the watch cannot follow, such as query objects.
-    await new Promise<void>((resolve, reject) => send(client, '', undefined, error => (error ? reject(error) : resolve())))
   }
 
   /** The pool calls the other listeners right after this one. It never waits for their promises, so one may wait for the pool. */
@@ -140,7 +148,10 @@ export function ownListener<L extends (client: pg.PoolClient) => unknown>(listen
 
 /** Whether the event `connect` reaches a listener of the application. */
 function isHeard(pool: pg.Pool | undefined): boolean {
-  return pool?.rawListeners('connect').some(each => !OWN_LISTENERS.has(each) || isHeard(OWN_LISTENERS.get(each)?.())) === true
+  if (pool === undefined) return false
+
+  const reachesApplication = (listener: object) => !OWN_LISTENERS.has(listener) || isHeard(OWN_LISTENERS.get(listener)?.())
+  return hasRecordings(pool) || pool.rawListeners('connect').some(reachesApplication)
 }
 
 function listening(client: pg.ClientBase): Listening {
