@@ -151,6 +151,47 @@ export function describeReleasedState(clusterOf: () => Cluster): void {
     await until(hasId, 'the tables with triggers are known, so that the INSERT is followed by no reset')
   })
 
+  test("a replica's read in between keeps that id, but not the row count", async () => {
+    const { db } = await open(clusterOf(), { guarantee: 'latest', pool: { connectionLimit: 1 } })
+    const pool = db.pool.promise()
+    const afterRead = async (text: string) => {
+      const [{ insertId }] = await pool.query<ResultSetHeader>('INSERT INTO orders (code) VALUES (UUID())')
+      const read = db.session(undefined, { guarantee: 'read-your-writes' })
+      await read.query('SELECT COUNT(*) FROM orders', [], { on: 'replica' })
+      const value = await scalar(pool as never, text).catch(() => 'refused')
+      return { value, insertId, isOnReplica: read.lastOutcome?.node !== 'primary' }
+    }
+
+    await until(async () => {
+      const { value, insertId, isOnReplica } = await afterRead('SELECT LAST_INSERT_ID()')
+      expect([insertId, 'refused']).toContain(value)
+      return isOnReplica && value === insertId
+    }, 'the tables with triggers are known, and a replica serves the read')
+    expect(await afterRead('SELECT ROW_COUNT()')).toMatchObject({ value: 'refused' })
+  })
+
+  test('ROW_COUNT() is refused after the position query of a write that has changed nothing', async () => {
+    const { db } = await alone()
+    const session = db.session()
+    const countAfter = (write: string) =>
+      session.query(write).then(() => scalar(session, 'SELECT ROW_COUNT()').catch(() => 'refused'))
+
+    await expect.poll(() => countAfter('INSERT INTO orders (code) VALUES (UUID())')).toBe(1)
+    expect(await countAfter('DELETE FROM orders WHERE FALSE')).toBe('refused')
+  })
+
+  test.each([
+    ['PROCEDURE', 'PROCEDURE pays()'],
+    ['EVENT', 'DEFINER = CURRENT_USER() EVENT pays ON SCHEDULE EVERY 1 YEAR DISABLE DO'],
+  ])('a transaction in the body of a new %s is not refused, but one behind it is', async (kind, head) => {
+    const { db } = await alone()
+    const create = `CREATE ${head} BEGIN DO 1; START TRANSACTION; IF RAND() THEN ROLLBACK; ELSE COMMIT; END IF; END`
+
+    await expect(db.pool.promise().query(`${create}; START TRANSACTION`)).rejects.toThrow(/begins a transaction/)
+    await db.pool.promise().query(create)
+    await db.pool.promise().query(`DROP ${kind} pays`)
+  })
+
   describe('a lone SET', () => {
     const REFUSED = 'released and reset right after it'
 

@@ -27,6 +27,8 @@ export class Wire {
   /** Resolves when the socket has closed, for whatever reason. */
   readonly closed: Promise<void>
   isBroken = false
+  /** Set by each {@link query}, which replaces `ROW_COUNT()`, `FOUND_ROWS()` and the warnings. */
+  hasOwnResults = false
   #socket!: Socket
 
   constructor(driver: Driver, options: ConnectionOptions) {
@@ -52,6 +54,7 @@ export class Wire {
 
   /** Runs a statement of Tidemark's own, after all that were sent before. */
   query(sql: string): Promise<Row[]> {
+    this.hasOwnResults = true
     return new Promise((resolve, reject) => {
       this.connection.query({ sql, ...OWN_ROWS }, (error, rows) => (error ? reject(error) : resolve(rows as Row[])))
     })

@@ -13,6 +13,8 @@ const KIND = /^\s*(set\s+(?:(?:session|local)\s+)?[@\w.]+|\w+)/i
 const MAX_VARIABLES = 100
 /** Its result says truthfully that the lock is not held, and Lucid sends it in any case. */
 const RELEASE_LOCK = 'RELEASE_LOCK()'
+/** Only a write changes these. Any statement replaces the other traces. */
+const IDS = /^(?:LAST_INSERT_ID\(\)|LASTVAL\(\)|@@.*(?:identity|last_insert_id))$/
 const REMEDY = 'Send statements that belong together on one connection from getConnection()'
 
 export class DroppedState {
@@ -22,6 +24,8 @@ export class DroppedState {
   readonly #droppedVariables = new Set<string>()
   /** A plain pool would lend this connection next. */
   #lastReleased: object | undefined
+  /** The same among the connections that can write, since a read elsewhere has changed no id. */
+  #lastWriter: object | undefined
 
   constructor(log: OperatorLog) {
     this.#log = log
@@ -35,9 +39,8 @@ export class DroppedState {
     const builtIn = expects.filter(name => !USER_VARIABLE.test(name))
     for (const name of builtIn) this.#ofExpected(name)
 
-    const trace = builtIn.find(name => name !== RELEASE_LOCK)
-    const hasTraces = lease.connection === this.#lastReleased && lease.hasTracesOf(user)
-    if (trace !== undefined && !hasTraces) {
+    const trace = builtIn.find(name => name !== RELEASE_LOCK && !this.#hasTrace(lease, name, user))
+    if (trace !== undefined) {
       // Otherwise a connection with the traces of several users would be refused for good.
       lease.leavesState()
       return Promise.reject(refusalFor(trace))
@@ -54,8 +57,9 @@ export class DroppedState {
   }
 
   /** Call it when the application is done with a connection. `assigns`: the variables of the lease's only statement. */
-  noteRelease({ connection }: Lease, assigns: readonly string[] | undefined): void {
+  noteRelease({ connection, writes, checked }: Lease, assigns: readonly string[] | undefined): void {
     this.#lastReleased = connection
+    if (writes !== undefined && !checked.isReader) this.#lastWriter = connection
     if (assigns === undefined) return
 
     for (const name of assigns) if (this.#droppedVariables.size < MAX_VARIABLES) this.#droppedVariables.add(name)
@@ -94,6 +98,12 @@ export class DroppedState {
       'released-in-transaction',
       'a connection was released with uncommitted writes, and Tidemark has rolled them back. Commit before the release. If autocommit is off, write on a connection from getConnection(), not by pool.query()',
     )
+  }
+
+  #hasTrace(lease: Lease, name: string, user: unknown): boolean {
+    const { connection, wire } = lease
+    const isInPlace = IDS.test(name) ? connection === this.#lastWriter : connection === this.#lastReleased && !wire.hasOwnResults
+    return isInPlace && lease.hasTracesOf(user)
   }
 
   /** The `connection` event or `init_connect` may set a variable on every connection, so the server is asked. */
