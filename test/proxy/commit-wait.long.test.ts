@@ -221,6 +221,49 @@ describe('commit wait', () => {
     expect(await held(client.until('C'), ids)).toEqual({ last: 'C INSERT 0 1', isEarly: false })
   })
 
+  /** Until the returned function is called, the client's session on the primary answers nothing, like one that is far away. */
+  function stopSession({ server: { processId } }: RawClient): () => void {
+    const resume = () => void process.kill(processId, 'SIGCONT')
+    process.kill(processId, 'SIGSTOP')
+    onTestFinished(resume)
+    return resume
+  }
+
+  async function readInTransaction(client: RawClient): Promise<string> {
+    await client.value('begin')
+    const answer = await client.read(READ)
+    expect(await client.query('commit')).toEqual(['C COMMIT', 'Z I'])
+    return answer
+  }
+
+  test('transactions that only read do not wait for the primary, and a later one commits or rolls back as a whole', async () => {
+    const [client, id] = [await RawClient.open(proxy.url), ++ids]
+    await expect.poll(() => readInTransaction(client)).toBe('3 from the replica')
+    const resume = stopSession(client)
+
+    for (let page = 0; page < 3; page++) expect(await readInTransaction(client)).toBe('3 from the replica')
+    for (const text of ['begin', READ]) await client.value(text)
+    const written = client.query(add(id))
+    resume()
+
+    expect(await written).toEqual(['C INSERT 0 1', 'Z T'])
+    expect(await client.query('rollback')).toEqual(['C ROLLBACK', 'Z I'])
+    expect(await cluster.query('primary', look(id))).toEqual([{ count: '0' }])
+  })
+
+  test("a transaction's now() dates from its first read, and not from its first statement on the primary", async () => {
+    const client = await RawClient.open(proxy.url)
+    await expect.poll(() => readInTransaction(client)).toBe('3 from the replica')
+    const state = () => cluster.query('primary', 'select state from pg_stat_activity where pid = $1', [client.server.processId])
+    await expect.poll(state).toEqual([{ state: 'idle' }])
+
+    for (const text of ['begin', READ]) await client.value(text)
+    await expect.poll(state).toEqual([{ state: 'idle in transaction' }])
+    const [later] = await cluster.query('primary', 'select now()::text')
+
+    expect(await client.value(`select now() < '${later!.now}'`)).toBe('t')
+  })
+
   test('a transaction that has read on the primary does not go back in time', async () => {
     const [client, id] = [await RawClient.open(proxy.url), ++ids]
     await expect.poll(() => client.read(look(id))).toBe('0 from the replica')

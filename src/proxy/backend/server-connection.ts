@@ -3,6 +3,7 @@ import type { Node } from '../../core/node/node.js'
 import type { ServerSocket } from '../login/open-server.js'
 import * as wire from '../wire/index.js'
 import { BACK, type ErrorFields, Fields, FRONT, HEADER_BYTES, Refusal, STATUS } from '../wire/index.js'
+import { BackgroundRequests } from './background-requests.js'
 import type { SocketLease } from './engine.js'
 import { ExpectedAnswers } from './expected-answers.js'
 import { Outbox } from './outbox.js'
@@ -75,7 +76,7 @@ export class ServerConnection implements SocketLease {
   onQuiet: (() => void) | undefined
   /** Whether the client has got an error since the connection was last idle. */
   #hasError = false
-  #pings = 0
+  readonly #background = new BackgroundRequests()
 
   constructor(node: Node, server: ServerSocket) {
     this.node = node
@@ -97,7 +98,7 @@ export class ServerConnection implements SocketLease {
 
   /** Whether every step and every {@link ping} has its answer, and the server has not ended the session. */
   get hasAnsweredAll(): boolean {
-    return this.isQuiet && this.#pings === 0 && this.#refusal === undefined && this.server.socket.writable
+    return this.isQuiet && !this.#background.hasPing && this.#refusal === undefined && this.server.socket.writable
   }
 
   /** Whether only a part of a message has been forwarded. */
@@ -111,11 +112,30 @@ export class ServerConnection implements SocketLease {
     this.outbox.send(steps)
   }
 
-  /** Sends a Sync, if the server is idle and not pooled. The connection stays quiet, so routing is not affected. */
+  /** Whether a request may be sent that nobody waits for. The connection stays quiet then, so routing is not affected. */
+  get takesBackgroundRequest(): boolean {
+    return !this.isPooled && this.isQuiet && !this.expected.isOpen && this.server.socket.writable
+  }
+
+  /** How many queries of {@link queryInBackground} have no answer yet. */
+  get backgroundQueryCount(): number {
+    return this.#background.queryCount
+  }
+
+  /** Sends a Sync, if the server is idle and not pooled. */
   ping(): void {
-    if (this.isPooled || !this.isQuiet || this.expected.isOpen || !this.server.socket.writable) return
-    this.#pings++
+    if (!this.takesBackgroundRequest) return
+    this.#background.add('ping')
     this.server.socket.write(wire.SYNC)
+  }
+
+  /** Only if {@link takesBackgroundRequest}. The `status` after the query counts at once, so an error closes the connection. */
+  queryInBackground(text: string, status: number): void {
+    this.#background.add('query')
+    this.status = status
+    // Every simple query ends the unnamed statement.
+    this.expected.prepared.delete('')
+    this.server.socket.write(wire.query(text))
   }
 
   /** Runs SQL of the proxy's own, and resolves to the rows of all its statements. Only between two requests. */
@@ -233,15 +253,19 @@ export class ServerConnection implements SocketLease {
   }
 
   #isClientsRow(type: number | undefined): boolean {
-    return (type === BACK.dataRow || type === BACK.copyData) && this.expected.first?.internalQuery === undefined
+    return (
+      (type === BACK.dataRow || type === BACK.copyData) &&
+      this.expected.first?.internalQuery === undefined &&
+      this.#background.queryCount === 0
+    )
   }
 
   /** Handles a whole message that is not one of the client's rows. It may start a hold, and may be dropped or replaced. */
   #takeMessage(bytes: Buffer, at: number, end: number, firstWhole: number): void {
     const type = bytes[at]!
-    const answersPing = type === BACK.readyForQuery && this.#pings > 0
-    if (answersPing) {
-      this.#pings--
+    const inBackground = this.#background.take(type, bytes, at, end)
+    if (inBackground !== undefined) {
+      if (inBackground === 'failure') this.cut()
       this.#drop(bytes, at, end)
       return
     }

@@ -42,8 +42,8 @@ export function runLocally(step: WireStep, client: Client, last: () => string): 
   if (servers.primary!.isPooled && !isOwn) return undefined
 
   if (tag === 'COMMIT' || tag === 'ROLLBACK') {
-    if (status === STATUS.idle || servers.primary!.status !== STATUS.idle) return undefined
-    transaction.leave()
+    if (status === STATUS.idle || !transaction.endLocally(servers.primary!)) return undefined
+    client.state.onIdle()
     return { tag: status === STATUS.failed ? 'ROLLBACK' : tag }
   }
   if (status === STATUS.failed) return undefined

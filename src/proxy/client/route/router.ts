@@ -30,7 +30,7 @@ import { because, chooseDestination, type Destination, type Obstacle, type Pendi
 import { awaitsSettings, cursorQueryOf } from './plain-cursor.js'
 import { onlyCloses, onlyPrepares, preparingSteps, withSync } from './preparation.js'
 import { type Fallback, noteOnPrimary, startsStatement } from './primary-request.js'
-import { needsStartTime, requestedGuarantee } from './read-scope.js'
+import { needsStartTime, requestedGuarantee, scopeOf } from './read-scope.js'
 import { type ReadEnd, ReplicaRead } from './replica-read.js'
 import type { RequestLog } from './request-log.js'
 
@@ -297,7 +297,8 @@ export class Router {
   /** Fixes the transaction's `now()` on the primary, and then has the read routed again. */
   #begin(request: Request, primary: ServerConnection): Routed {
     const resume = (error: unknown) => this.#afterWait(request, primary, error, () => request)
-    return this.#client.transaction.start(primary).then(resume, resume)
+    const waits = scopeOf(this.#client) !== 'commit-wait'
+    return this.#client.transaction.start(primary, { waits }).then(resume, resume)
   }
 
   /** Returns as {@link ReplicaRead.start} does. `names`: the settings that the request reads. */
