@@ -167,7 +167,7 @@ describe('deferBegin', () => {
     await check(request(deferring, 'GET'), [['begin'], [READ, 'replica']])
   })
 
-  test('with commit wait, applies to a GET, which moves when it writes, and not to a POST', async () => {
+  test('with commit wait, applies to a GET, which moves when it writes, and to a POST that has opted in', async () => {
     const db = await openFor(cluster, { guarantee: 'commit-wait', deferBegin: true })
     const send = (method: string) => tokenExchange(db)(new Headers(), { method, url: '/' }).session
 
@@ -175,6 +175,9 @@ describe('deferBegin', () => {
     const steps: Step[] = [['begin'], [READ, 'replica'], [WRITE], [READ, 'primary']]
     await vi.waitFor(() => check(send('GET'), steps), { timeout: 30_000 })
     await check(send('POST'), [['begin'], [READ, 'primary']])
+
+    const optedIn = () => tokenExchange(db, { guarantee: 'commit-wait' })(new Headers(), { method: 'POST', url: '/' }).session
+    await vi.waitFor(() => check(optedIn(), steps), { timeout: 30_000 })
   })
 
   test('is refused for MySQL, with the reason', async () => {

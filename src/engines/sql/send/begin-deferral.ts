@@ -5,8 +5,8 @@
  * cover other users' changes to that row, so the write may erase them. READ COMMITTED allows that on one server, too, but
  * lag makes it likely. So a request whose method may write does not defer. In any other, the write goes on, and is logged.
  *
- * `db.withOptions()` can opt one function of such a request in. A route's own guarantee does not, because it covers code whose
- * transactions may rely on the primary.
+ * `db.withOptions()` can opt one function of such a request in. A route that names sessions does not, because it covers code
+ * whose transactions may rely on the primary. One that names commit wait does, since its reads see every user's acknowledged writes.
  */
 
 import { withoutSettingValues } from '../../../core/events/without-setting-values.js'
@@ -58,6 +58,7 @@ export class BeginDeferral {
 }
 
 function beginsOnPrimary({ needs, quiet }: Session, read: ReadFacts | undefined): boolean {
-  const mayWriteBack = needs.mayWrite && read?.guarantee !== 'read-your-writes'
+  const namesCommitWait = needs.guarantee === 'commit-wait' && needs.chosen !== undefined
+  const mayWriteBack = needs.mayWrite && !namesCommitWait && read?.guarantee !== 'read-your-writes'
   return quiet || mayWriteBack
 }
