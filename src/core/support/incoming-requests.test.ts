@@ -1,5 +1,6 @@
 import { once } from 'node:events'
 import { createServer, request } from 'node:http'
+import { connect, createServer as createHttp2Server } from 'node:http2'
 import type { AddressInfo } from 'node:net'
 import { expect, onTestFinished, test } from 'vitest'
 import { IncomingRequests } from './incoming-requests.js'
@@ -28,6 +29,32 @@ test('a request goes on in the listener of its `end`, also if its body comes lat
 
   expect(seen[0]).toBeDefined()
   expect(seen[1]).toBe(seen[0])
+})
+
+test('the requests on one HTTP/2 connection are told apart, also in the listener of their `end`', async () => {
+  const requests = new IncomingRequests()
+  onTestFinished(() => requests.close())
+  requests.current()
+
+  const seen: (object | undefined)[][] = []
+  await using server = createHttp2Server((incoming, response) => {
+    const atStart = requests.current()
+    incoming.resume().on('end', () => {
+      seen.push([atStart, requests.current()])
+      response.end()
+    })
+    response.write('started')
+  })
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+
+  const session = connect(`http://127.0.0.1:${(server.address() as AddressInfo).port}`)
+  const streams = [1, 2, 3].map(() => session.request({ ':method': 'POST' }))
+  await Promise.all(streams.map(stream => once(stream, 'response')))
+  await Promise.all(streams.map(stream => once(stream.end('body').resume(), 'end')))
+  session.close()
+
+  expect(new Set(seen.map(([atStart]) => atStart)).size).toBe(3)
+  for (const [atStart, atEnd] of seen) expect(atEnd).toBe(atStart)
 })
 
 test('a request gets one listener, however many databases watch it', async () => {

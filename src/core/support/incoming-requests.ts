@@ -1,46 +1,45 @@
-/** Tells the requests of this process's HTTP servers apart without any middleware, by the event that `node:http` publishes. */
+/** Tells the requests of this process's HTTP servers apart without any middleware, by the events that Node's servers publish. */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
-import type { IncomingMessage } from 'node:http'
+import type { Readable } from 'node:stream'
 
 /** Published just before a server calls its listeners, which therefore inherit the context that is entered here. */
-const REQUEST_START = 'http.server.request.start'
+const REQUEST_STARTS = ['http.server.request.start', 'http2.server.stream.start']
 
-/** One listener serves the storages of all databases, because Node warns of a request with more than ten. */
-const watching = new Set<AsyncLocalStorage<object>>()
+type RequestStart = { readonly request: Readable } | { readonly stream: Readable }
+
+/** All databases share these, so that a request costs the same however many of them watch it. */
+const storage = new AsyncLocalStorage<object>()
+let watchers = 0
 
 function onStart(message: unknown): void {
   const identity = {}
-  const enter = (): void => {
-    for (const storage of watching) storage.enterWith(identity)
-  }
+  const enter = (): void => storage.enterWith(identity)
 
   enter()
   // A handler may go on when it has the body. That event has the connection's context.
-  const { request } = message as { readonly request: IncomingMessage }
-  request.on('end', enter)
+  const start = message as RequestStart
+  const body = 'request' in start ? start.request : start.stream
+  body.on('end', enter)
 }
 
 export class IncomingRequests {
-  readonly #storage = new AsyncLocalStorage<object>()
-  #isNew = true
+  #state: 'new' | 'watching' | 'closed' = 'new'
 
   /**
    * One object for all work that a request has started, or `undefined` for other work. Requests count only from the first call
    * on, so that a process that never asks does no work for its requests.
    */
   current(): object | undefined {
-    if (this.#isNew) {
-      this.#isNew = false
-      if (watching.size === 0) subscribe(REQUEST_START, onStart)
-      watching.add(this.#storage)
+    if (this.#state === 'new') {
+      this.#state = 'watching'
+      if (watchers++ === 0) for (const channel of REQUEST_STARTS) subscribe(channel, onStart)
     }
-    return this.#storage.getStore()
+    return this.#state === 'watching' ? storage.getStore() : undefined
   }
 
   close(): void {
-    this.#isNew = false
-    if (watching.delete(this.#storage) && watching.size === 0) unsubscribe(REQUEST_START, onStart)
-    this.#storage.disable()
+    if (this.#state === 'watching' && --watchers === 0) for (const channel of REQUEST_STARTS) unsubscribe(channel, onStart)
+    this.#state = 'closed'
   }
 }
