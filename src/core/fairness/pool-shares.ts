@@ -12,7 +12,7 @@
  *
  * **Single statements count too.** They do not wait for the application, but they can wait for the lock of a transaction that does.
  * An UPDATE of a locked row would otherwise take the last connection from the read for which the lock's owner is waiting. Only
- * the read pool's plain reads need no share, because they take no row lock. The router's slots limit those.
+ * the read pool's plain reads need no share, because they take no row lock.
  *
  * With `deferBegin`, the write pool's transactions can fill a replica's pool too. Only then does a replica get a spare connection.
  */
@@ -30,6 +30,8 @@ export type Share = Part | SeparatePool
 export interface SeparatePool {
   /** Set for the read pool. On a replica, it uses that server's ordinary connections. */
   readonly isReadOnly: boolean
+  /** For the read pool: the connection is released as soon as one statement has been answered. */
+  readonly isForOneStatement?: boolean
   /** The driver's options. It returns the same object until they change. Default: those of the first replica. */
   options?(): object
   /** For the read pool: the replica that an ORM has chosen among several. All choices share the connections of {@link READ_POOL}. */

@@ -13,8 +13,8 @@
 import type { Clock, Timer } from '../support/clock.js'
 import { queueMicrotask } from '../support/timers.js'
 import type { ConnectionWait } from './connection-wait.js'
-import { FairQueue, type HasRoom, type Leave } from './fair-queue.js'
-import type { PoolShares, Share } from './pool-shares.js'
+import { type Caller, FairQueue, type HasRoom, type Leave } from './fair-queue.js'
+import type { Share } from './pool-shares.js'
 
 /** Takes a request out of its queue, so that it is never answered. Does nothing after the answer. */
 export type Withdraw = () => void
@@ -22,14 +22,23 @@ export type Withdraw = () => void
 /** A wait that precedes the others, within the same deadline. Returns `undefined` if it has called `proceed` at once. */
 type FirstWait = (proceed: () => void) => Withdraw | undefined
 
+/** Limits how many of a pool's connections some requests may hold. `PoolShares` describes the members. */
+export interface Shares {
+  readonly waitingCount: number
+  appliesTo(share: Share | undefined): share is Share
+  isFull(share: Share): boolean
+  enter(share: Share): Leave
+  join(share: Share, caller: Caller | undefined, onTurn: (leave: Leave) => void): Withdraw | undefined
+}
+
 /** An engine's pool of connections to one server. */
 export interface PoolInTurns<L> {
   /** How long a request may wait, here and in the pool together. */
   readonly timeoutMs: number
   /** Sets that deadline. Default: a plain timer. */
   deadline?(onLate: () => void): Timer
-  /** `undefined` as long as the pool is not divided. */
-  shares?(): PoolShares | undefined
+  /** `undefined` as long as no request is limited. */
+  shares?(): Shares | undefined
   /** Makes the error for a request that has waited that long. */
   timedOut(): Error
   /** Whether one more request would get a connection, also a new one, without waiting for another caller's. */

@@ -6,7 +6,7 @@
  */
 
 import type { Scope } from '../../../core/execution/execution-context.js'
-import { isReadPool, READ_POOL, type Share } from '../../../core/fairness/pool-shares.js'
+import { isReadPool, READ_POOL, type SeparatePool, type Share } from '../../../core/fairness/pool-shares.js'
 import { runsAnywhere, type SqlClassified } from '../statement/classified.js'
 import { optionsFor } from './options-call.js'
 import { NO_OPTIONS, type StatementOptions } from './query-options.js'
@@ -26,12 +26,20 @@ export function optionsOfPool(kind: Kind, scope: Scope): StatementOptions {
   return isImplied ? options : { ...options, share }
 }
 
+const READ_POOL_FOR_ONE_STATEMENT: SeparatePool = Object.freeze({ ...READ_POOL, isForOneStatement: true })
+
+/** See `connections/read-pool-limit.ts`. */
+export function forOneStatement(pool: SeparatePool): SeparatePool {
+  if (pool === READ_POOL) return READ_POOL_FOR_ONE_STATEMENT
+  return pool.isReadOnly ? { ...pool, isForOneStatement: true } : pool
+}
+
 /**
  * The share that a single statement needs on the primary. A plain read needs one only if it is known to come from the write pool,
  * because a pool without a share may stand for both.
  */
 export function shareOfStatement(classified: SqlClassified, { side, share }: StatementOptions): Share | undefined {
-  if (typeof share === 'object') return share
+  if (typeof share === 'object') return forOneStatement(share)
   if (side === 'primary' || share === 'write') return 'write'
   if (runsAnywhere(classified)) return undefined
   return share === 'read' ? 'read' : 'write'

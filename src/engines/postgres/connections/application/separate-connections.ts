@@ -2,10 +2,11 @@
 import type pg from 'pg'
 import type { Cluster } from '../../../../core/cluster/cluster.js'
 import type { ConnectLimit } from '../../../../core/cluster/connect-deadlines.js'
-import type { SeparatePool } from '../../../../core/fairness/pool-shares.js'
+import type { SeparatePool, Share } from '../../../../core/fairness/pool-shares.js'
 import { PoolTurns } from '../../../../core/fairness/pool-turns.js'
 import type { Node } from '../../../../core/node/node.js'
 import type { Clock } from '../../../../core/support/clock.js'
+import { ReadPoolLimit, type ReadPoolLimitContext } from '../../../sql/connections/read-pool-limit.js'
 import { markAsOf } from '../../../sql/connections/separate-pools.js'
 import type { PostgresNodeSpec } from '../../config.js'
 import type { Connection, Driver } from '../../driver/driver.js'
@@ -19,7 +20,7 @@ import { separateConfig } from './separate-config.js'
 import { SeparateSetUp } from './separate-set-up.js'
 import { FINISH_SET_UP, FIRST_SET_UP_ONLY } from './set-up.js'
 
-export interface SeparateContext {
+export interface SeparateContext extends Pick<ReadPoolLimitContext, 'writePoolSize' | 'queryLimits'> {
   readonly spec: PostgresNodeSpec
   readonly node: Node
   readonly cluster: Cluster
@@ -55,8 +56,11 @@ export class SeparateConnections {
     const connections = new Connections({ ...spec, pool: undefined, clientConfig }, node, cluster, driver, clock, limit, identify)
 
     const timeoutMs = config.connectionTimeoutMillis || limit.timeoutMs
+    const sizes = { readPoolSize: () => this.pool.options.max, openCount: () => this.pool.totalCount }
+    const shares = isReadOnly ? new ReadPoolLimit({ ...context, ...sizes }) : undefined
     this.connections = connections
     this.turns = new PoolTurns<Lease>(clock, {
+      shares: () => shares,
       timeoutMs,
       deadline: onLate => connections.deadlines.forQueue(onLate, timeoutMs),
       timedOut: connectTimedOut,
@@ -76,6 +80,10 @@ export class SeparateConnections {
 
   get waitingCount(): number {
     return this.pool.waitingCount + this.turns.waitingCount
+  }
+
+  take(share: Share): Lease | undefined {
+    return this.turns.take(this.connections, share)
   }
 
   endAll(): void {
