@@ -8,6 +8,7 @@ import { NEXT_PAGE_MUTANTS } from './next-page.js'
 import { ORM_HOOK_MUTANTS } from './orm-hooks.js'
 import { PLANNER_MUTANTS } from './planner.js'
 import { POLL_MUTANTS } from './polls.js'
+import { PRESSURE_MUTANTS } from './pressure.js'
 import { PROXY_MUTANTS } from './proxy.js'
 import { READERS_MUTANTS } from './readers.js'
 import { REQUEST_MUTANTS } from './requests.js'
@@ -29,6 +30,7 @@ export const MUTANTS: readonly SourceMutant[] = [
   ...ORM_HOOK_MUTANTS,
   ...PLANNER_MUTANTS,
   ...POLL_MUTANTS,
+  ...PRESSURE_MUTANTS,
   ...PROXY_MUTANTS,
   ...READERS_MUTANTS,
   ...REQUEST_MUTANTS,

@@ -47,7 +47,7 @@ function poolOptions(engine: Engine, size: number): object {
   return engine === 'mysql' ? { connectionLimit: size, connectTimeout: LONG_TIMEOUT_MS } : { max: size }
 }
 
-function wrap(engine: Engine, pool: unknown, begin = 'BEGIN'): DriverPool {
+export function wrap(engine: Engine, pool: unknown, begin = 'BEGIN'): DriverPool {
   const { query, connect, end } = engine === 'mysql' ? mysqlCalls(pool as mysql.Pool) : postgresCalls(pool as pg.Pool)
 
   async function transaction(work: (query: Query) => Promise<unknown>) {

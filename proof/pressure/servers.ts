@@ -23,6 +23,11 @@ const SETTINGS = {
   mysql: { connect_timeout: '600', innodb_lock_wait_timeout: '600' },
 }
 
+interface ServersOptions {
+  readonly hasPooler: boolean
+  readonly maxConnections?: number
+}
+
 export class Servers {
   readonly engine: Engine
   readonly cluster: Cluster
@@ -31,9 +36,9 @@ export class Servers {
   readonly #poolers = new Map<string, PgBouncer>()
   #lastId = 0
 
-  static async start(engine: Engine, { hasPooler }: { readonly hasPooler: boolean }): Promise<Servers> {
+  static async start(engine: Engine, { hasPooler, maxConnections = MAX_CONNECTIONS }: ServersOptions): Promise<Servers> {
     const start = engine === 'mysql' ? startMysqlCluster : startCluster
-    const settings = { ...SETTINGS[engine], max_connections: String(MAX_CONNECTIONS) }
+    const settings = { ...SETTINGS[engine], max_connections: String(maxConnections) }
     const servers = new Servers(engine, await start({ replicas: 2, settings }))
 
     try {

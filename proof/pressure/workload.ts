@@ -18,8 +18,6 @@ const SILENCE_MS = 3_600_000
 const MAX_MISSED_POLLS = 12
 /** The errors that the guide states for an author without a primary. */
 const WITHOUT_PRIMARY = /no server could serve this read/
-/** The error that the manual states for a job's read that must follow earlier ones to a limited primary. */
-const WITHOUT_SLOT = /had no free slot/
 
 interface Author {
   readonly visit: Visitor
@@ -57,27 +55,14 @@ export class Workload {
     const slowUntil = Date.now() + queueMsOf(row)
     const read = servers.slowReadUntil(slowUntil)
 
-    // On a slow machine, the primary answers a moved read while the job is still sending. The later reads must then follow it.
-    let hasSeenPrimary = false
-    let mayLackSlot = false
-    const noteServer = (rows: Rows) => {
-      hasSeenPrimary ||= ranOnPrimary(rows)
-      return rows
-    }
-    const ignoreLackOfSlot = (error: Error) => {
-      if (!mayLackSlot || !WITHOUT_SLOT.test(error.message)) throw error
-    }
-    const sendRead = () => pools.reader.query(read).then(noteServer, ignoreLackOfSlot)
-
     const reads: Promise<unknown>[] = []
     const reports: Promise<Rows | undefined>[] = []
     while (reports.length < REPORTS * this.#scale) {
-      for (let n = 0; n < JOB_READS / REPORTS; n++) reads.push(tally.count("a job's read", sendRead()))
-      reports.push(tally.count('a report', report(read).then(noteServer)))
+      for (let n = 0; n < JOB_READS / REPORTS; n++) reads.push(tally.count("a job's read", pools.reader.query(read)))
+      reports.push(tally.count('a report', report(read)))
       // The jobs of all rows together would block the event loop for seconds.
       await setImmediate()
     }
-    mayLackSlot = hasSeenPrimary && row.condition.isReplicaPaused === true && row.setting.turnMs !== undefined
     await Promise.all([...reads, ...reports])
     if (Date.now() < slowUntil) tally.note("the job's queue did not outlast the timeouts")
 

@@ -4,6 +4,7 @@ import type { EngineNode, Lease } from '../execution/engine.js'
 import { needsOf } from '../execution/execution-context.js'
 import { FailoverRetry } from '../execution/failover-retry.js'
 import type { RequestGate } from '../execution/request-gate.js'
+import { ReadBacklog } from '../fairness/read-backlog.js'
 import type { Node } from '../node/node.js'
 import type { Fence } from '../routing/fence.js'
 import type { CacheEntry } from '../routing/ladder.js'
@@ -43,10 +44,12 @@ export interface ReadsParts<L extends Lease, N extends EngineNode<L>> extends Re
 }
 
 export class Reads<L extends Lease, N extends EngineNode<L>> {
+  readonly backlog: ReadBacklog
   readonly #parts: ReadsParts<L, N>
 
   constructor(parts: ReadsParts<L, N>) {
     this.#parts = parts
+    this.backlog = new ReadBacklog(parts.context.clock)
   }
 
   /** For an engine that calls the halves of the read itself. */
@@ -94,8 +97,26 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
     }
   }
 
-  /** Runs a read by its needs: from the session cache, or from any replica while there is no primary, where they allow it. */
+  /** Runs a read in its turn. */
   run<R>(read: Read<L, R>): Promise<R> {
+    const { inFlight, latest, context } = this.#parts
+    const inProgress = inFlight.size + latest.waitingCount + context.router.waits.size
+    return this.backlog.applies(inProgress) ? this.#runInBacklog(read) : this.#runByNeeds(read)
+  }
+
+  /** Transactions and streams may wait for another read, so they must not hold its place. */
+  #runInBacklog<R>(read: Read<L, R>): Promise<R> {
+    const { session, isTransaction, options } = read
+    if (isTransaction || options.isStream) return this.#runByNeeds(read)
+
+    return this.backlog.run(session?.caller ?? options.share ?? this, options.signal, backlogMs => {
+      read.backlogMs = backlogMs
+      return this.#runByNeeds(read)
+    })
+  }
+
+  /** Runs a read from the session cache, or from any replica while there is no primary, where its needs allow that. */
+  #runByNeeds<R>(read: Read<L, R>): Promise<R> {
     const { session, needs } = read
     const { own } = read.options
     const { failover } = this.#parts

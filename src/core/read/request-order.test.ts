@@ -344,6 +344,65 @@ describe('no read fails for the rule', () => {
   })
 })
 
+describe('after one read of the read pool has moved to the primary,', () => {
+  async function movedJob(config: Partial<SimulatedDatabaseConfig>, lagMs: number) {
+    const world = await newWorld({ ...WITHOUT_TIMEOUTS, ...config })
+    const { executor } = world.db.core
+    async function readPool(options?: object) {
+      let served: string | undefined
+      const [row] = await executor.read('eventual', { side: 'replica', ...options }, (lease, node, form) => {
+        served = node.id
+        return sendRead({ lease, target: executor.targetOf(node), signal: undefined }, ['k'], form)
+      })
+      return { node: served, value: Number(row?.value) }
+    }
+
+    world.cluster.delayReplay('b', lagMs)
+    for (let step = 0; step < 125; step++) await world.write().then(() => world.pass(200))
+    await world.write()
+    const moved = await world.during(() => readPool({ ladder: [...singleReplica('a', 0), primary()] }))
+    expect(moved.node).toBe('a')
+    return { ...world, readPool, moved }
+  }
+
+  test.each([8_000, 20_000])('the reads return in order to a replica that lags by %i ms', async lagMs => {
+    const { during, pass, write, readPool, moved } = await movedJob({}, lagMs)
+
+    const reads = [moved]
+    for (let step = 0; step < 50; step++) {
+      await write()
+      reads.push(await during(() => readPool()))
+      await pass(200)
+    }
+
+    const values = reads.map(({ value }) => value)
+    expect(values).toEqual(values.toSorted((a, b) => a - b))
+    expect(reads.slice(-25).map(({ node }) => node)).toEqual(Array(25).fill('b'))
+  })
+
+  test('no read waits long for a replica that has stopped', async () => {
+    const { db, cluster, during, pass, readPool } = await movedJob({}, 8_000)
+    cluster.pauseReplay('b')
+    await pass(3_000)
+
+    const startedAt = db.core.executor.clock.now()
+    expect(await during(() => readPool())).toMatchObject({ node: 'a' })
+    expect(db.core.executor.clock.now() - startedAt).toBeLessThan(5_100)
+  })
+
+  test.each([
+    ['maxInFlight fails no read', {}, false],
+    ['turnMs still does', { turnMs: 10_000 }, true],
+  ])('%s while the replica is paused', async (_name, options, fails) => {
+    const { cluster, during, readPool } = await movedJob({ ladder: [fastest({ maxInFlight: 2, ...options })] }, 1_000)
+    cluster.pauseReplay('b')
+    cluster.server('a').readDelayMs = 1_500
+
+    const ends = await during(() => Promise.allSettled(Array.from({ length: 20 }, () => readPool())))
+    expect(ends.some(({ status }) => status === 'rejected')).toBe(fails)
+  })
+})
+
 test("one failed connection attempt does not end a request's order", async () => {
   const { cluster, db, during, pass, pageFromPrimary } = await newWorld(WITHOUT_TIMEOUTS)
   const page = await pageFromPrimary()

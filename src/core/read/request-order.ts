@@ -50,6 +50,8 @@ const MAX_WAIT_MS = 1_000
 /** Outside a request, the read pool may wait this long for a replica, but then not again for this multiple of its wait. */
 const LONG_WAIT_MS = 5_000
 const LONG_WAIT_PAUSE_FACTOR = 10
+/** A replica that has not advanced for this long may have stopped. */
+const ADVANCING_MS = 2_000
 /** A page with so few reads does not wait in its first second. Time alone would not protect it: the known lag is a lower bound. */
 const SHORT_PAGE_READS = 4
 /** This much of a pause between two reads counts as reading, since an application needs time for the rows. */
@@ -222,7 +224,11 @@ export class RequestRead {
     else if (ladder.some(limitsPrimary)) await this.#queryForTakeover(ceiling, signal)
     walk.waitedMs += clock.now() - startedAt
 
-    return { fence: this.#join(fence, ceiling), raise: { ceiling, withoutPrimary: raise?.withoutPrimary ?? fence } }
+    const withoutPrimary = raise?.withoutPrimary ?? fence
+    return {
+      fence: this.#join(fence, ceiling),
+      raise: { ceiling, withoutPrimary, isLasting: bookmark instanceof LastingBookmark },
+    }
   }
 
   /** In a dry run: corrects the `reason` that the read's own fence predicts. It sends no position query. */
@@ -291,7 +297,8 @@ export class RequestRead {
     const startedAt = clock.now()
 
     bookmark.lagMs = replica.replay.lagMs
-    await this.#callers.wait(bookmark, replica, ceiling, signal, startedAt < bookmark.longWaitsFrom ? MAX_WAIT_MS : LONG_WAIT_MS)
+    const limitMs = startedAt < bookmark.longWaitsFrom ? MAX_WAIT_MS : this.#longWaitMs(replica)
+    await this.#callers.wait(bookmark, replica, ceiling, signal, limitMs)
 
     const now = clock.now()
     const waitedMs = now - startedAt
@@ -299,6 +306,15 @@ export class RequestRead {
     bookmark.waitsFrom = Math.min(bookmark.waitsFrom, now + Math.max(QUERY_EVERY_MS, 2 * waitedMs))
 
     if (this.#callers.positionOf(ceiling) === undefined) await checkPrimary(this.#context, signal)
+  }
+
+  /**
+   * Under steady writes, only a wait of the replica's whole lag brings the reads back without going back in time. So a replica that
+   * keeps replaying gets that time, at any lag at which it may serve.
+   */
+  #longWaitMs({ replay }: Node): number {
+    const { clock, cluster } = this.#context
+    return clock.now() - replay.advancedAt < ADVANCING_MS ? Math.max(LONG_WAIT_MS, cluster.lagLimits.stuckMs) : LONG_WAIT_MS
   }
 
   /**

@@ -18,6 +18,7 @@ import { lagLimitsFor } from '../node/lag-limits.js'
 import type { Node } from '../node/node.js'
 import { checkOptions } from '../support/options.js'
 import { defineRung, type Ladder, type Rung, type Situation, type Step } from './ladder.js'
+import { isFull } from './moves.js'
 import { isReadable, pickReplica } from './pick-replica.js'
 import {
   hasDefaultLimits,
@@ -64,7 +65,7 @@ export function fastest(options: FastestOptions = {}): Rung {
       if (waiting !== undefined || other !== primary) return waiting ?? other
       const step = serveOrWaitForSlot(situation, primary, limits)
       // If the primary is full, a replica in another region serves at once instead of waiting for a slot.
-      return step?.kind === 'node' ? step : (ready ?? step)
+      return step?.kind === 'node' && !(situation.queuesInPool && isFull(step)) ? step : (ready ?? step)
     },
   })
 }

@@ -80,6 +80,8 @@ export interface Situation {
   readonly fallbacksInFlight: number
   /** How many reads of the same caller (a user or an address) are on the primary now. */
   readonly ownInFlight: number
+  /** Only the caller's own reads count against this read's slot: see `slots.ts`. */
+  readonly queuesInPool?: boolean | undefined
   /** Reads already use as many of the primary's connections as they may. */
   readonly lacksConnection?: boolean | undefined
   /** This read has waited for a slot on the primary, and has got one. */

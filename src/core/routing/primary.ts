@@ -6,6 +6,9 @@
  * **Writes do not wait behind reads.** So there is a second limit: one slot fewer than the pool has connections. A pool
  * with a single connection cannot spare one. Then reads use it one at a time, and a write waits for one read at most.
  *
+ * **Without tokens, reads queue as in a plain pool,** unless the user has set a limit. Only a session's own share of the slots
+ * applies to them (`slots.ts`).
+ *
  * **No read waits here for a transaction.** The application may wait for a read before it ends its transaction. If that
  * read waited for the transaction's slot, neither would ever end. So a transaction that may write takes no slot, and
  * one that only reads gives its slot back as soon as it has its connection. A single read may wait on the server for a
@@ -30,7 +33,8 @@ export interface PrimaryOptions {
   /**
    * The maximum number of this database's concurrent reads on the primary. Further reads wait for a slot. Default 64.
    *
-   * Regardless of this limit, reads leave one connection for writes if the pool has at least two.
+   * Reads also leave one connection for writes if the pool has at least two. With `latest` or commit wait, both limits apply
+   * only if you set this option or `turnMs`, or if another rung follows. Otherwise reads and writes queue as in a plain pool.
    */
   readonly maxInFlight?: number
   /**
@@ -96,14 +100,15 @@ export function serveOrWaitForSlot(
   node: Node | undefined,
   { maxInFlight, turnMs }: Required<PrimaryOptions>,
 ): Step {
-  if (node === undefined || hasRoomOnPrimary(situation, maxInFlight)) return node
+  const taken = situation.queuesInPool ? situation.ownInFlight : situation.fallbacksInFlight
+  if (node === undefined || hasRoomOnPrimary(situation, maxInFlight, taken)) return node
   return turnMs === 0 ? undefined : { kind: 'turn', maxInFlight, budgetMs: turnMs }
 }
 
-/** Whether this read may go to the primary now. */
-export function hasRoomOnPrimary(situation: Situation, maxInFlight: number): boolean {
-  const { hasTurn, lacksConnection, fallbacksInFlight, ownInFlight } = situation
-  return hasTurn === true || (lacksConnection !== true && hasFairShare(fallbacksInFlight, ownInFlight, maxInFlight))
+/** Whether this read may go to the primary now. `taken`: the slots that count against `maxInFlight`. */
+export function hasRoomOnPrimary(situation: Situation, maxInFlight: number, taken = situation.fallbacksInFlight): boolean {
+  const { hasTurn, lacksConnection, ownInFlight } = situation
+  return hasTurn === true || (lacksConnection !== true && hasFairShare(taken, ownInFlight, maxInFlight))
 }
 
 /**

@@ -3,13 +3,15 @@
 import type { Cluster } from '../cluster/cluster.js'
 import type { Target } from '../cluster/target.js'
 import type { WaitingRoom, Woken } from '../cluster/waiting-room.js'
-import { type FairQueue, hasFairShare, type Leave } from '../fairness/fair-queue.js'
+import type { Leave } from '../fairness/fair-queue.js'
+import type { Node } from '../node/node.js'
 import type { Clock } from '../support/clock.js'
 import { MAX_TIMER_MS } from '../support/kinds.js'
-import { entriesOf } from './fence.js'
+import { entriesOf, opens } from './fence.js'
 import { type Rung, rulesOf, type Turn, type Wait } from './ladder.js'
 import { isFull } from './moves.js'
-import { callerOf, connectionsForReads, hasOneCaller } from './slots.js'
+import { isReadable } from './pick-replica.js'
+import { type PrimarySlots, queuesInPool } from './slots.js'
 import type { Stop } from './stop.js'
 import { WaitAllowance, whileWaiting } from './wait-allowance.js'
 import { MAX_REROUTES, type ReadRequest, type Requester, type Walk } from './walk.js'
@@ -21,20 +23,25 @@ export class Waits {
   readonly #cluster: Cluster
   readonly #waitingRoom: WaitingRoom
   readonly #clock: Clock
-  readonly #primarySlots: FairQueue
-  /** When each read that waits for a slot began to wait. The earliest comes first. */
+  readonly #primarySlots: PrimarySlots
+  /** When each read that waits for a slot or a connection on the primary began to wait. The earliest comes first. */
   readonly #waitingSince = new Map<Walk, number>()
   readonly #sharedAllowance = new WaitAllowance()
 
-  constructor(cluster: Cluster, waitingRoom: WaitingRoom, clock: Clock, primarySlots: FairQueue) {
+  constructor(cluster: Cluster, waitingRoom: WaitingRoom, clock: Clock, primarySlots: PrimarySlots) {
     this.#cluster = cluster
     this.#waitingRoom = waitingRoom
     this.#clock = clock
     this.#primarySlots = primarySlots
   }
 
-  /** The longest current wait for a slot on the primary, in milliseconds. */
-  get longestSlotWaitMs(): number {
+  /** How many waits there are for a replica, or for the primary. */
+  get size(): number {
+    return this.#waitingRoom.size + this.#waitingSince.size
+  }
+
+  /** The longest current wait for a slot or a connection on the primary, in milliseconds. */
+  get longestWaitMs(): number {
     const [since] = this.#waitingSince.values()
     return since === undefined ? 0 : this.#clock.now() - since
   }
@@ -47,30 +54,39 @@ export class Waits {
   }
 
   /**
-   * For a read that is about to ask `node` for a connection. Writes and transactions can fill the primary's pool while
-   * slots are free. With the guarantee `latest`, a replica that catches up then takes the read out of that queue: `leave` is
-   * called, and if it returns true, the read starts its ladder again. Call the result when the read has left the queue.
+   * For a read that is about to ask `node` for a connection. Without tokens, a replica that catches up takes the read
+   * out of the queue of the primary's pool: `leave` is called, and if it returns true, the read starts its ladder again. Call
+   * the result when the read has left the queue.
    */
   watchReplicas(walk: Walk, { rung, to }: Stop, leave: () => boolean): (() => void) | undefined {
-    const mayBeTakenOver = walk.request.guarantee === 'latest' && walk.excluded === undefined && replicaMayTakeOver(walk)
-    if (!mayBeTakenOver || to !== this.#cluster.primary || !this.isPrimaryPoolFull) return undefined
+    if (to !== this.#cluster.primary || !this.mayLeavePool(walk.request)) return undefined
 
     const startedAt = this.#clock.now()
+    const stopCounting = () => void this.#waitingSince.delete(walk)
+    this.#waitingSince.set(walk, startedAt)
+    if (!replicaMayTakeOver(walk)) return stopCounting
+
     const ended = new AbortController()
     const onWoken = (woken: Woken) => {
-      if (woken === 'timed-out' || ended.signal.aborted || !leave()) return
+      // If only a replica that the read must avoid has caught up, the read would lose its place in the queue for nothing.
+      const serves = (node: Node) => isReadable(node, walk.excluded) && opens(walk.request.fence, node)
+      const isInVain = woken === 'timed-out' || (walk.excluded !== undefined && !this.#cluster.nodes.some(serves))
+      if (isInVain || ended.signal.aborted || !leave()) return
       walk.waitedMs += this.#clock.now() - startedAt
       walk.wakes++
       walk.restartAfterWait(rung)
     }
     this.#waitForReplica(walk.request, MAX_TIMER_MS, ended.signal).then(onWoken, () => {})
-    return () => ended.abort(WAIT_ENDED)
+    return () => {
+      stopCounting()
+      ended.abort(WAIT_ENDED)
+    }
   }
 
-  /** Whether a request for one of the primary's connections must wait for a release. */
-  get isPrimaryPoolFull(): boolean {
+  /** Whether the read would have to queue in the primary's pool, and a replica could take it over there. */
+  mayLeavePool(request: ReadRequest): boolean {
     const { primary } = this.#cluster
-    return primary !== undefined && isFull(primary)
+    return primary !== undefined && isFull(primary) && (request.guarantee === 'latest' || queuesInPool(request))
   }
 
   allowanceFor({ guarantee, requester }: ReadRequest): WaitAllowance | undefined {
@@ -87,7 +103,8 @@ export class Waits {
    */
   async wait(walk: Walk, rung: Rung, step: Wait | Turn, next: () => Stop | Promise<Stop>): Promise<Stop> {
     const startedAt = this.#clock.now()
-    const leftMs = walk.deadlineOf(rung, step.kind, startedAt + step.budgetMs) - startedAt
+    const isUnbounded = step.kind === 'turn' && outwaitsLimit(walk, rung)
+    const leftMs = isUnbounded ? MAX_TIMER_MS : walk.deadlineOf(rung, step.kind, startedAt + step.budgetMs) - startedAt
 
     const { request } = walk
     const woken = await (step.kind === 'wait'
@@ -141,11 +158,7 @@ export class Waits {
     const onAbort = () => ended.abort(request.signal?.reason)
     request.signal?.addEventListener('abort', onAbort, { once: true })
 
-    const limit = Math.min(maxInFlight, connectionsForReads(this.#cluster))
-    const hasRoom = (taken: number, own: number) => hasFairShare(taken, hasOneCaller(request) ? own : 0, limit)
-    const waits: Promise<Leave | Woken | undefined>[] = [
-      this.#primarySlots.wait(callerOf(request), hasRoom, leftMs, ended.signal),
-    ]
+    const waits: Promise<Leave | Woken | undefined>[] = [this.#primarySlots.wait(request, maxInFlight, leftMs, ended.signal)]
     if (replicaMayTakeOver(walk)) waits.push(this.#waitForReplica(request, leftMs, ended.signal))
 
     this.#waitingSince.set(walk, this.#clock.now())
@@ -161,6 +174,14 @@ export class Waits {
       for (const wait of waits) freeLateSlot(wait, walk)
     }
   }
+}
+
+/**
+ * A read that only the read pool's order keeps from a working replica would have been served by a plain pool. So it keeps to the
+ * user's `maxInFlight`, but the default of `turnMs` does not fail it.
+ */
+function outwaitsLimit({ isLastResort, request }: Walk, rung: Rung): boolean {
+  return isLastResort && request.raise?.isLasting === true && rulesOf(rung).hasOwnTurnMs !== true
 }
 
 /** Whether a replica that catches up may serve a read that is waiting for a slot on the primary. */

@@ -1,0 +1,64 @@
+/** The rules for a primary that is full, and for how long a read waits for a replica. */
+import { mutantsOf, type SourceMutant } from './mutant.js'
+
+const full = (name: string) => ['test/core/full-primary.test.ts', name] as const
+const moved = (name: string) =>
+  ['src/core/read/request-order.test.ts', `after one read of the read pool has moved to the primary, ${name}`] as const
+const DEAD_REPLICA = [
+  'test/engines/full-primary.long.test.ts',
+  "a full primary on PostgreSQL a dead replica's transactions use the primary's room, leave its last connections, and can read beside themselves",
+] as const
+
+export const PRESSURE_MUTANTS: readonly SourceMutant[] = [
+  ...mutantsOf('src/core/routing/slots.ts', [
+    [
+      'reads-wait-for-slots-behind-writes',
+      '!isTokenless(guarantee) ||',
+      'true ||',
+      full('a backlog of writes delays reads without a session by one pass of the queue'),
+    ],
+    [
+      'session-takes-whole-pool',
+      'return by !== undefined || (',
+      'return (',
+      full("one session's reads still take only half of the pool"),
+    ],
+  ]),
+  ...mutantsOf('src/core/fairness/read-backlog.ts', [
+    [
+      'whole-burst-begins',
+      'own < MAX_BEGUN',
+      'true',
+      full('only a part of a burst begins at once, in order, and another caller does not wait for the rest'),
+    ],
+    [
+      'backlog-outlasts-timeout',
+      'read(this.#clock.now() - since)',
+      'read(0)',
+      full("the wait of a burst counts towards the user's connection timeout"),
+    ],
+  ]),
+  ...mutantsOf('src/core/read/request-order.ts', [
+    [
+      'jobs-never-return',
+      'this.#longWaitMs(replica)',
+      'LONG_WAIT_MS',
+      moved('the reads return in order to a replica that lags by 8000 ms'),
+    ],
+    [
+      'jobs-wait-for-stopped-replica',
+      'replay.advancedAt < ADVANCING_MS',
+      'replay.advancedAt < Infinity',
+      moved('no read waits long for a replica that has stopped'),
+    ],
+    [
+      'order-fails-limited-reads',
+      'isLasting: bookmark instanceof LastingBookmark',
+      'isLasting: false',
+      moved('maxInFlight fails no read while the replica is paused'),
+    ],
+  ]),
+  ...mutantsOf('src/engines/sql/connections/read-pool-limit.ts', [
+    ['read-pool-fills-primary', 'await queryLimits().catch(() => [])', '[] as ConnectionLimit[]', DEAD_REPLICA],
+  ]),
+]
