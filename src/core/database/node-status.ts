@@ -2,6 +2,7 @@
 
 import type { Cluster } from '../cluster/cluster.js'
 import type { OutOfSync } from '../commit-wait/out-of-sync.js'
+import { clockSkewOf } from '../node/clock-skew.js'
 import type { Node } from '../node/node.js'
 import { type Role, splitTimeline } from '../position/timeline.js'
 import type { RegionLag } from '../regions/region-lag.js'
@@ -28,6 +29,11 @@ export interface NodeStatus {
    * time.
    */
   readonly isStuck?: true
+  /**
+   * Set if a replica's clock certainly differs from the primary's: by at least so many milliseconds. Negative: it is behind. See
+   * docs/reference/environments.md#clocks.
+   */
+  readonly clockSkewMs?: number
   /** With commit wait: why this replica is out of sync. */
   readonly outOfSync?: OutOfSync | undefined
   /**
@@ -53,6 +59,7 @@ export function statusOf(node: Node, cluster: Cluster, now: number, ageMs: numbe
     node.role === 'replica' && node.usable
       ? node.position.executed && cluster.numbering?.missingOn(node.position.executed)
       : undefined
+  const skewMs = node.role === 'replica' && cluster.primary ? Math.trunc(clockSkewOf(node, cluster.primary, now)) : 0
   return {
     node: node.id,
     role: node.role,
@@ -65,6 +72,7 @@ export function statusOf(node: Node, cluster: Cluster, now: number, ageMs: numbe
     behind: missing ?? (comparable ? Math.max(0, Number(newest - node.position.applied!)) : undefined),
     stalenessMs: cluster.stalenessMs(node, now),
     ...(node.servers.behindMs > cluster.lagLimits.stuckMs && { isStuck: true as const }),
+    ...(skewMs !== 0 && { clockSkewMs: skewMs }),
     inFlight: node.load.inFlight,
     latencyMs: Number.isFinite(node.health.latencyMs) ? node.health.latencyMs : undefined,
     ageMs,

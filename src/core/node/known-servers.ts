@@ -1,7 +1,8 @@
-/** The servers that have answered at one address: their roles, and how far each is behind. A balanced address has several. */
+/** The servers that have answered at one address: their roles, clocks and backlogs. A balanced address has several. */
 import type { Observation, Role } from '../position/timeline.js'
 import { RecentMap } from '../support/recent-map.js'
 import { Backlog, type Progress } from './backlog.js'
+import { ServerClock } from './server-clock.js'
 
 const MAX_SERVERS = 64
 /** A server that has not answered for this long may have left the address. */
@@ -14,11 +15,14 @@ export interface KnownServer {
   role: Role
   polledAt: number
   readonly backlog: Backlog
+  readonly clock: ServerClock
 }
 
 export class KnownServers {
   /** The age of the oldest write that the freshest replica at this address lacks. 0: none, or not known. */
   behindMs = 0
+  /** The last `Observation.holdsCommits`. */
+  holdsCommits = false
   readonly #byIncarnation: RecentMap<string, KnownServer>
   #closedUntil = Number.NEGATIVE_INFINITY
 
@@ -39,10 +43,11 @@ export class KnownServers {
   note(seen: Observation, progress: readonly Progress[] | undefined): void {
     const { incarnation, role, sentAt } = seen
     const known = this.get(incarnation)
-    const server = known ?? { role, polledAt: sentAt, backlog: new Backlog() }
+    const server = known ?? { role, polledAt: sentAt, backlog: new Backlog(), clock: new ServerClock() }
     if (sentAt < server.polledAt) return
     server.role = role
     server.polledAt = sentAt
+    this.#noteFacts(server, seen)
     if (progress !== undefined) server.backlog.note(seen, progress)
 
     // As at every address that is not balanced, there is no other server to compare.
@@ -54,6 +59,17 @@ export class KnownServers {
     this.#byIncarnation.set(incarnation, server)
     const ages = this.present(sentAt).flatMap(each => (each.role === 'replica' ? each.backlog.ageMs : []))
     this.behindMs = ages.length === 0 ? 0 : Math.min(...ages)
+  }
+
+  /** Takes in what the answer to a read's position query says besides the position. */
+  noteFacts(seen: Observation): void {
+    const server = this.get(seen.incarnation)
+    if (server !== undefined) this.#noteFacts(server, seen)
+  }
+
+  #noteFacts({ clock }: KnownServer, seen: Observation): void {
+    clock.note(seen)
+    this.holdsCommits = seen.holdsCommits ?? this.holdsCommits
   }
 
   /** Whether one more connection may be closed, so that the balancer chooses anew. It may choose the same server each time. */

@@ -54,6 +54,10 @@ export interface Observation {
   readonly startedAt?: number | undefined
   /** @internal Whether a server with GTIDs is known to have committed in this incarnation. Default false. */
   readonly hasCommittedSinceStart?: boolean | undefined
+  /** @internal The server's wall clock while it answered, in milliseconds since 1970. Default: not reported in this answer. */
+  readonly wallClockMs?: number | undefined
+  /** @internal Whether a primary shows a commit only when synchronous standbys have it. Default: not reported in this answer. */
+  readonly holdsCommits?: boolean | undefined
   /** @internal Who streams from a promoted server. Default: not reported in this answer. */
   readonly senders?: Senders | undefined
   /** @internal The process ID of a standby's WAL receiver. Default: it has none, or this answer does not report it. */

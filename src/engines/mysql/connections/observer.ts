@@ -25,6 +25,7 @@ import { GROUP, type Row, type RunQuery, variablesIn } from '../server/internal-
 import { isWritable, type Member } from '../server/pair.js'
 import { doubtfulOrigins, executedOf, incarnationOf, refusalOf, type Surroundings, SYSTEM } from '../server/positions.js'
 import { queryReplication, type Replication, replayAgeMsOf } from '../server/replication.js'
+import { holdsCommits } from '../server/semi-sync.js'
 import { LogStartWatch } from './log-start-watch.js'
 import { type PairPeer, PairWatch } from './pair-watch.js'
 import { queryPositionRow } from './server-start.js'
@@ -131,7 +132,14 @@ export class Observer {
   ): Observation {
     const around = this.#surroundings(known, facts)
     const refusal = refusalOf(row, around)
-    const seen = { ...known, system: SYSTEM, applied: undefined, isReadOnly: around.isPrimary && !isWritable(row) }
+    const seen = {
+      ...known,
+      system: SYSTEM,
+      applied: undefined,
+      isReadOnly: around.isPrimary && !isWritable(row),
+      wallClockMs: row.clock == null ? undefined : Number(row.clock) * 1_000,
+      holdsCommits: holdsCommits(facts.group),
+    }
     return refusal === undefined
       ? { ...seen, epoch: undefined, executed: executedOf(row, around), hasCommittedSinceStart: Number(row.commits) > 0 }
       : { ...seen, epoch: 1, refusal }

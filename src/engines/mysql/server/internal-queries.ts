@@ -16,7 +16,7 @@ const INCARNATION = "CONCAT_WS('/', @@global.server_id, @@hostname, @@port, UUID
  * A transaction becomes visible a moment before its GTID moves from `gtid_owned` to `gtid_executed`. So `owned` comes
  * first: then the two together hold every transaction that an earlier read has shown.
  */
-const GTIDS = `@@read_only AS read_only, @@log_bin AS log_bin, @@innodb_read_only AS shares_storage
+const GTIDS = `@@read_only AS read_only, @@log_bin AS log_bin, @@innodb_read_only AS shares_storage, @@timestamp AS clock
   /*!80000 , @@server_uuid AS own, @@gtid_mode AS mode, @@global.gtid_owned AS owned, @@global.gtid_executed AS executed */
   /*M! , CONCAT(@@global.gtid_domain_id, '-', @@global.server_id) AS own, @@log_slave_updates AS relays,
     @@gtid_slave_pos AS replicated, @@gtid_binlog_state AS logged */`
@@ -41,9 +41,10 @@ export const withStart = (sql: string): string => sql.replace('SELECT', `SELECT 
 /** For a server that speaks MySQL's protocol and refuses the queries above. */
 export const PLAIN_CHECK = 'SELECT DATABASE() AS db, @@version AS version, @@read_only AS read_only LIMIT 1'
 
-/** The variables of Group Replication exist only with its plugin, so a SELECT would fail. */
+/** The variables of Group Replication and of semi-synchronous replication exist only with their plugins, so a SELECT would fail. */
 export const GROUP = `SHOW GLOBAL VARIABLES WHERE Variable_name IN
-  ('group_replication_group_name', 'group_replication_gtid_assignment_block_size', 'wsrep_on')`
+  ('group_replication_group_name', 'group_replication_gtid_assignment_block_size', 'wsrep_on',
+   'rpl_semi_sync_source_enabled', 'rpl_semi_sync_source_wait_point', 'rpl_semi_sync_master_enabled', 'rpl_semi_sync_master_wait_point')`
 
 /** Needs REPLICATION CLIENT, on MariaDB REPLICA MONITOR. */
 export const REPLICA_STATUS = 'SHOW REPLICA STATUS'

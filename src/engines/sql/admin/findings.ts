@@ -1,5 +1,6 @@
 /** Finds what endangers the guarantee in a cluster of any engine, or makes it expensive. Pure functions of the nodes' answers. */
 import { entryOf, type ShownEntry } from '../../../core/commit-wait/entry.js'
+import { isTooSkewed } from '../../../core/node/clock-skew.js'
 import { LAG_DEFAULTS } from '../../../core/node/lag-limits.js'
 import { duration } from '../../../core/support/duration.js'
 import type { Advice, ExaminedServer, Problem, ServerStatus } from './admin.js'
@@ -43,6 +44,7 @@ export function serverFindings(reports: readonly NodeReport[], hasPrimary: boole
     const replica = status.role === 'replica' ? server.facts?.incarnation : undefined
     return [
       ...server.problems(status, hasPrimary),
+      ...clockSkew(status),
       ...(isPrimary(status) ? entryProblems(entries, reports.length) : []),
       ...(replica === undefined ? [] : keptOut(entries, replica)),
     ].map(problem => ({ ...problem, region, node: status.node }))
@@ -145,6 +147,18 @@ export function otherBounds(shown: readonly ShownEntry[] | undefined, status: Se
       found: `its clients use different values of commitWaitMs: ${[...bounds.values()].join(', ')}`,
       why: 'replicas serve reads only while their replication lag is below the smallest value',
       advice: 'give all processes the same commitWaitMs',
+    },
+  ]
+}
+
+function clockSkew({ clockSkewMs }: ServerStatus): Problem[] {
+  if (clockSkewMs === undefined || !isTooSkewed(clockSkewMs)) return []
+  return [
+    {
+      severity: 'warning',
+      found: `its clock is ${duration(Math.abs(clockSkewMs))} ${clockSkewMs < 0 ? 'behind' : 'ahead of'} the primary's`,
+      why: 'other servers take its transactions, and its reads that use the current time',
+      advice: "synchronize the servers' clocks, for example with NTP",
     },
   ]
 }
