@@ -347,10 +347,10 @@ describe('the guarantee', () => {
     expect(await reader.read(count)).toBe('1 from the primary')
   })
 
-  test('by table, a read waits only for the tables that it reads', async () => {
+  test('with the grant, a read waits only for the tables that it reads', async () => {
     await cluster.query('primary', tableLogGrantsFor(['postgres']))
     await cluster.caughtUp()
-    const byTable = await openProxy({ ...PATIENT, nodes: cluster.urls, waitMs: 0, latestByTable: true })
+    const byTable = await openProxy({ ...PATIENT, nodes: cluster.urls, waitMs: 0 })
     onTestFinished(() => byTable.close())
     const client = await RawClient.open(byTable.url)
     const count = 'select count(*) from busy'

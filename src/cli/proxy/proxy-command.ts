@@ -32,7 +32,7 @@ Options:
       --failover-wait-ms N     How long clients wait for a primary, from the start of an outage (default: 5 s per client)
       --no-replicas            Send every read to the primary, and count those that a replica could have served
       --wait-ms N              How long a read may wait for a replica to catch up (default: 10, and longer while the primary is busy)
-      --by-table               A read waits only for writes to its own tables. Needs: tidemark grants --tables
+      --by-table               Always read by table, not only while it pays. TIDEMARK_PROXY_BY_TABLE=false: never
       --no-defer-begin         Run whole transactions on the primary, including their first reads
       --max-clients N          Maximum number of client connections (default: ${PROXY_DEFAULTS.maxClients})
       --catalog-connections N  Maximum internal connections to other databases (default: ${LEAST_CATALOG_CONNECTIONS}, plus one per ten clients)

@@ -88,7 +88,7 @@ export function settingsOf(args: readonly string[], env: NodeJS.ProcessEnv, warn
     tls: cert && key && { cert, key },
     allowPlaintext: read('allow-plaintext', flagOf),
     waitMs: amount('wait-ms', 1, 0, 60_000),
-    latestByTable: read('by-table', flagOf) ?? false,
+    latestByTable: read('by-table', flagOf),
     useReplicas: offBy === undefined,
     deferBegin: !read('no-defer-begin', flagOf),
     maxClients: amount('max-clients', 1, 1, 1_000_000),

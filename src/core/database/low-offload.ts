@@ -31,6 +31,8 @@ export interface LowOffloadParts {
   readonly host: DryRunHost | undefined
   /** The counts since the database was opened. */
   reads(): ReadCounts
+  /** Why reads cannot go by table, with the remedy. */
+  logObstacle?(): string | undefined
 }
 
 interface Counts {
@@ -92,8 +94,18 @@ export class LowOffload {
   }
 
   #causesOf({ reads, statements }: Counts): string[] {
-    const { host } = this.#parts
-    return describeReasons({ reads, statements, guarantee: 'latest', isProxy: host?.isProxy === true, remedies: host?.remedies })
+    const { host, logObstacle } = this.#parts
+    const causes = describeReasons({
+      reads,
+      statements,
+      guarantee: 'latest',
+      isProxy: host?.isProxy === true,
+      remedies: host?.remedies,
+    })
+    const obstacle = reads.onPrimary.behind ? logObstacle?.() : undefined
+    return obstacle === undefined
+      ? causes
+      : [...causes, `A lagging replica could serve the tables that have not changed, but ${obstacle}.`]
   }
 }
 

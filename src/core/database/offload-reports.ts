@@ -16,6 +16,7 @@ interface Reported {
   readonly clock: Clock
   readonly log: OperatorLog
   readonly dryRunHost: DryRunHost | undefined
+  readonly executor: { readonly logObstacle: string | undefined }
   stats(): Stats
 }
 
@@ -36,7 +37,8 @@ export class OffloadReports {
   startLatestNotices(database: Reported, usesReplicas: () => boolean): void {
     if (this.#config.guarantee !== 'latest') return
     const { cluster, clock, log, dryRunHost: host } = database
-    this.#latestNotices ??= new LatestNotices({ cluster, clock, log, host, reads: () => database.stats().reads, usesReplicas })
+    const facts = { reads: () => database.stats().reads, logObstacle: () => database.executor.logObstacle, usesReplicas }
+    this.#latestNotices ??= new LatestNotices({ cluster, clock, log, host, ...facts })
   }
 
   closeLatestNotices(): void {

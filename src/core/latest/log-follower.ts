@@ -35,7 +35,9 @@ const MAX_BACKLOG = 16n * 1_048_576n
 /** On demand, the log is followed for this long after lag has kept a read on the primary. Milliseconds. */
 const WANTED_MS = 5_000
 /** The log is read this often even while every read goes to the primary, so that no read waits for a long part. Milliseconds. */
-export const FOLLOW_MS = 250
+const FOLLOW_MS = 250
+/** The same while a commit is unread, since all reads need it until then. */
+const UNREAD_MS = 25
 /** With the option: how long to leave the log alone after it could not be read. Milliseconds. */
 const RETRY_MS = 5_000
 /** On demand: the same if the server does not offer its log, which is normal. Milliseconds. */
@@ -67,10 +69,15 @@ export class LogFollower<L extends Lease, N extends EngineNode<L>> {
     this.#isOnDemand = context.latestByTable === undefined
   }
 
+  /** How often the log should be read while no read asks for the primary's position. Milliseconds. */
+  get everyMs(): number {
+    return this.#followed?.marks.hasUnread ? UNREAD_MS : FOLLOW_MS
+  }
+
   /** Whether {@link want} could change anything now. */
   get mayBeWanted(): boolean {
     const now = this.#context.clock.now()
-    return now - this.#wantedAt > FOLLOW_MS && !this.#budget.isResting(now)
+    return now - this.#wantedAt > this.everyMs && !this.#budget.isResting(now)
   }
 
   /** Call it when replication lag keeps a read on the primary, or would do so without the marks. */
@@ -78,7 +85,7 @@ export class LogFollower<L extends Lease, N extends EngineNode<L>> {
     this.#wantedAt = this.#context.clock.now()
   }
 
-  /** Call it when only the marks let a replica serve a read, which takes about `ms`. */
+  /** Call it when only the marks have let a replica serve a read, which has taken `ms`. */
   noteMoved(ms: number): void {
     this.#budget.saved(ms)
   }

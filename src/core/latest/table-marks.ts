@@ -67,13 +67,7 @@ export class TableMarks {
     for (const transaction of this.#open.keys()) this.#open.set(transaction, 'any')
   }
 
-  /** The offset that a read of `tables` needs, to see every commit that had ended by the answer with the position `latest`. */
-  neededBy(tables: readonly string[], latest: bigint): bigint {
-    const marked = this.markOf(tables)
-    return marked < latest ? marked : latest
-  }
-
-  /** The greatest mark of these tables, or of a commit whose tables are not known yet. */
+  /** The offset that a read of `tables` needs, to see every commit that had ended by the last answer. */
   markOf(tables: readonly string[]): bigint {
     let greatest = this.#everything
     if (this.#unread.upTo > greatest) greatest = this.#unread.upTo

@@ -46,6 +46,8 @@ export type Fence = FenceKind & {
   /** @internal Set if the fence also covers included objects: the session's own part, whose loss alone is reported. */
   readonly withoutObjects?: Position
   readonly isLatest?: true
+  /** @internal Only the marks of tables keep this read off the primary (`latest/table-fences.ts`). */
+  readonly needsMarks?: true
   /** @internal The kind is `primary` because the session is uncertain, so a quorum may serve in an outage: see `quorum.ts`. */
   readonly acceptsQuorum?: true
   readonly incarnations?: ReadonlyMap<Node, string | undefined> | undefined

@@ -56,7 +56,7 @@ describe.each([
       const part = await executor.context.engine.readLog!(nodes[0]!, request, PATIENCE_MS)
       marks.enter(part, answer.seen.applied!)
       followed = { marks, answer }
-      return { ...part, needed: marks.neededBy(['table:untouched'], answer.seen.applied!), hasUnread: marks.hasUnread }
+      return { ...part, needed: marks.markOf(['table:untouched']), hasUnread: marks.hasUnread }
     }
 
     /** Reads the log until nothing is unread, so that only the statement's records decide. */

@@ -14,6 +14,7 @@ import { parseLsn } from '../../../src/engines/postgres/server/lsn.js'
 import { type Outcome, primary, replica } from '../../../src/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { until } from '../../support/database.js'
+import { partsOf } from '../../support/inside.js'
 
 const SCHEMA = `
   CREATE TABLE quiet (n int); CREATE TABLE busy (n int); CREATE TABLE plain (n int, long text);
@@ -275,6 +276,30 @@ describe('after a change of the schema by an outsider, a read waits for the tabl
     await pauseWithMarks(db, table)
     await outsider.query(`INSERT INTO ${written} VALUES (2)`)
     await expectCurrent(db, table)
+  })
+})
+
+describe('without the option', () => {
+  test('lag starts it', async () => {
+    const { db, warnings } = await open('app', {})
+    await pauseWithMarks(db, 'quiet', 'plain')
+    await outsider.query('INSERT INTO plain VALUES (1)')
+    await expectCurrent(db, 'plain')
+    await expectOnReplica(db, 'quiet')
+    expect(warnings).toEqual([])
+  })
+
+  test('a missing privilege logs nothing, and costs no connection', async () => {
+    const { db, warnings } = await open('stranger', {})
+    const BACKEND = "SELECT FROM pg_stat_activity WHERE usename = 'stranger' AND query LIKE '%AS may_read, EXISTS%'"
+    await cluster.pause('replica-1')
+    await outsider.query('INSERT INTO busy VALUES (1)')
+    await until(async () => {
+      await expectCurrent(db, 'busy')
+      return partsOf(db).core.executor.logObstacle !== undefined
+    }, 'the primary has refused')
+    expect((await outsider.query(BACKEND)).rowCount).toBe(1)
+    expect(warnings).toEqual([])
   })
 })
 

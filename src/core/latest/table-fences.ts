@@ -1,0 +1,92 @@
+/**
+ * Lowers the fence of a `latest` read to the last commit to its own tables, and tells the log's follower what the reads gain by that.
+ *
+ * **Order of reading.** `table-marks.ts` and `unread-commits.ts` say why such a fence is enough. `log-follower.ts` and
+ * `log-budget.ts` decide when the log is read.
+ */
+
+import type { EngineNode, Lease } from '../execution/engine.js'
+import type { ExecutionContext } from '../execution/execution-context.js'
+import type { Node } from '../node/node.js'
+import type { RouteOptions } from '../read/read-options.js'
+import type { Fence } from '../routing/fence.js'
+import { isReadable } from '../routing/pick-replica.js'
+import { LATEST_WAIT_MS } from '../routing/wait-allowance.js'
+import type { Latest } from './log-follower.js'
+import type { PositionQueries } from './position-queries.js'
+
+type TableRead = Pick<RouteOptions, 'tables'>
+
+/** One read could wait this long for a replica, but the other reads of its page could not. Milliseconds. */
+const LONG_WAIT_MS = LATEST_WAIT_MS / 2
+
+export class TableFences<L extends Lease, N extends EngineNode<L>> {
+  readonly #context: ExecutionContext<L, N>
+  readonly #queries: PositionQueries<L, N>
+
+  constructor(context: ExecutionContext<L, N>, queries: PositionQueries<L, N>) {
+    this.#context = context
+    this.#queries = queries
+  }
+
+  /** See `LogFollower.obstacle`. */
+  get obstacle(): string | undefined {
+    return this.#queries.log?.obstacle
+  }
+
+  /** The tables of a read that has just arrived. `undefined`: it needs all commits, or there are no marks. */
+  tablesOf(read: TableRead): readonly string[] | undefined {
+    const { known, log } = this.#queries
+    return known && log?.marksFor(known) && read.tables?.()
+  }
+
+  /** The part of `latest` that a read of `tables` needs. `undefined`: all of it. */
+  positionFor(tables: readonly string[], latest: Latest): Latest | undefined {
+    const offset = this.#queries.log?.marksFor(latest)?.markOf(tables)
+    return offset !== undefined && offset < latest.offset ? { ...latest, offset } : undefined
+  }
+
+  /**
+   * As {@link positionFor}, for the answer that the read has waited for. `tables` are those from its arrival.
+   *
+   * They count only if the read still has the same ones. The log may have revealed DDL, so that the earlier ones are outdated. And the
+   * later ones may come from DDL after the answer, which the fence does not include.
+   */
+  narrowed(latest: Latest, tables: readonly string[], read: TableRead): Latest | undefined {
+    const now = read.tables?.()
+    const isSame = now === tables || (now?.length === tables.length && now.every((table, index) => table === tables[index]))
+    return isSame ? this.positionFor(tables, latest) : undefined
+  }
+
+  /** Returns `fence`, with a flag if the read would have gone to the primary with all of `latest`. */
+  chosen(fence: Fence, latest: Latest, isInVainWithoutMarks: () => boolean): Fence {
+    if (!this.#isFarBehind(latest) && !isInVainWithoutMarks()) return fence
+    this.#queries.log?.want()
+    return { ...fence, needsMarks: true }
+  }
+
+  /** A replica has served a read whose fence `needsMarks`. The round trip is no gain: the read has cost a position query instead. */
+  noteServed(replica: Node, durationMs: number): void {
+    this.#queries.log?.noteMoved(Math.max(0, durationMs - replica.health.latencyMs))
+  }
+
+  /** Whether {@link noteKeptByLag} could change anything for this read. */
+  isDue(read: TableRead): boolean {
+    return read.tables !== undefined && this.#queries.log?.mayBeWanted === true
+  }
+
+  /** Lag sends a read to the primary without a position query. One that nobody waits for then keeps the marks up to date. */
+  noteKeptByLag(): void {
+    const { log, queriedAt } = this.#queries
+    log?.want()
+    if (log !== undefined && this.#context.clock.now() - queriedAt > log.everyMs) void this.#queries.fetch()
+  }
+
+  #isFarBehind({ lineage, offset, others }: Latest): boolean {
+    const { cluster, clock } = this.#context
+    const now = clock.now()
+    const isClose = (node: Node) =>
+      isReadable(node, undefined) && cluster.expectedWaitMs(node, lineage, offset, now, others) < LONG_WAIT_MS
+    return !cluster.nodes.some(isClose)
+  }
+}
