@@ -5,7 +5,8 @@ import type { Tidemark, TidemarkConfig } from '../../src/engines/mysql/index.js'
 import { type Cluster, startMysqlCluster } from '../../src/testing/index.js'
 import { until } from '../support/database.js'
 import { describeEachFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
-import { open, scalar, untilServedBy } from './open-database.js'
+import { nodeOf, open, runAll, scalar, untilServedBy } from './open-database.js'
+import { statusOf } from './status-of.js'
 
 const REPLICA = 'replica-1'
 const SCHEMA = [
@@ -77,5 +78,43 @@ describeEachFlavor('a replica that differs', flavor => {
 
     await writeToReplica('SET sql_log_bin = 0', 'START TRANSACTION', ...LOAD_TOKYO, 'COMMIT')
     for (const read of reads) expect(await untilServedBy(reader, REPLICA, read)).toEqual([5])
+  })
+
+  test('after a write to the replica, only the read pool uses it until the advice is followed', async () => {
+    const { db, log } = await opened()
+    await untilOn('replica', db.pool)
+    await writeToReplica('INSERT INTO prices VALUES (1)')
+    await until(() => nodeBehind(db.pool).then(() => log.length > 0), 'the difference is logged')
+
+    const started = await opened()
+    const balanced = await opened({ replicas: [{ ...nodeOf(cluster, REPLICA), balanced: true }] })
+    for (const each of [db, started.db, balanced.db]) {
+      await untilOn('replica', each.replica.pool)
+      expect(await nodeBehind(each.pool)).toBe('primary')
+    }
+
+    const [, node, sql] = /errant transactions.*run on (it|the primary): (.*)/.exec(log[0]!)!
+    expect((await statusOf(cluster)).findings).toEqual([expect.stringContaining(sql!)])
+    await onOneConnection(node === 'it' ? REPLICA : 'primary', ...sql!.split('; '))
+    await untilOn('replica', db.pool)
+    expect((await statusOf(cluster)).findings).toEqual([])
+  })
+
+  const skip = (value: string) => ['STOP REPLICA', `SET GLOBAL replicate_events_marked_for_skip = ${value}`, 'START REPLICA']
+  const [name, node, set, undo] =
+    flavor === 'mysql'
+      ? ['binlog_format', 'primary', ['SET GLOBAL binlog_format = STATEMENT'], ['SET GLOBAL binlog_format = ROW']]
+      : ['replicate_events_marked_for_skip', REPLICA, skip('FILTER_ON_SLAVE'), skip('REPLICATE')]
+
+  test('a variable that endangers the rows leaves the replica to the read pool', async () => {
+    await runAll(cluster, node, ...set)
+    const { db, log } = await opened()
+    await untilOn('replica', db.replica.pool)
+    expect(await nodeBehind(db.pool)).toBe('primary')
+    expect(log).toEqual([expect.stringMatching(`replica-1 serves no reads of db.pool while .*${name}`)])
+    expect((await statusOf(cluster)).findings).toEqual([expect.stringContaining(name)])
+
+    await runAll(cluster, node, ...undo)
+    await untilOn('replica', db.pool)
   })
 })

@@ -103,7 +103,7 @@ describeFlavor('mariadb', 'a replica that was seeded from a dump after a failove
     expect([await scalar(author, READ), author.lastOutcome?.node]).toEqual([await onPrimary(READ), PRIMARY])
   })
 
-  test('it serves if its log begins with the loading of the dump, in several files', async () => {
+  test('it serves the read pool if its log begins with the loading of the dump, in several files', async () => {
     const load = Array<string>(20).fill('CREATE OR REPLACE TABLE loaded (v int)')
     await runAll(cluster, PRIMARY, ...Array<string>(2 * load.length).fill(WRITE))
     await seed(...load, 'FLUSH BINARY LOGS', ...load)
@@ -111,7 +111,12 @@ describeFlavor('mariadb', 'a replica that was seeded from a dump after a failove
     await cluster.query(PRIMARY, WRITE)
     await cluster.caughtUp(REPLICA)
 
-    await expectAuthorOnReplica()
+    // The load has left errant transactions, so no other pool uses the replica.
+    const db = await opened()
+    const author = db.session()
+    await author.query(WRITE)
+    const read = () => author.run(() => db.replica.pool.promise().query(READ))
+    await until(() => read().then(() => author.lastOutcome?.node === REPLICA), 'the replica serves')
   })
 
   test('it counts as behind for a user who may not read its log, unless the monitor may', async () => {

@@ -26,6 +26,8 @@ export interface NodeViews {
   reader?: NodeView
   /** What no connection can change, such as the libraries that sort text. */
   server?: NodeView
+  /** Signs that the rows differ, which are often harmless. The read pool had such a replica before, and keeps it. */
+  rows?: NodeView
 }
 
 export type ConnectionKind = 'monitor' | 'application' | 'reader'
@@ -60,7 +62,8 @@ export function differenceForPool(views: ComparedViews, isReadPool: boolean): st
 
   // The monitors' users count only until a connection of the pool can show its own, which a hook may have changed.
   const comparesUsers = own !== views.own.monitor || (!isReadPool && views.primary.application === undefined)
-  return settingsDifference(own, other) ?? (comparesUsers ? userDifference(own, other) : undefined)
+  const ofConnections = settingsDifference(own, other) ?? (comparesUsers ? userDifference(own, other) : undefined)
+  return ofConnections ?? (isReadPool ? undefined : settingsDifference(views.own.rows, views.primary.rows))
 }
 
 type Pair = readonly [own: NodeView | undefined, primary: NodeView | undefined]

@@ -77,3 +77,16 @@ test.each<[string, boolean, Inspection[]]>([
 ])('a gap of %s calls for a rebuild: %s', (_, needsRebuild, servers) => {
   expect(found(servers)).toEqual([expect.stringContaining(needsRebuild ? 'rebuild' : "SET gtid_next = 'old:4'")])
 })
+
+test.each<[Row, Row, RegExp | undefined]>([
+  [{}, { binlog_format: 'STATEMENT' }, /binlog_format = STATEMENT.*: set binlog_format = ROW/],
+  [{ binlog_format: 'STATEMENT' }, { binlog_format: 'MIXED' }, undefined],
+  [{ replicate_events_marked_for_skip: 'FILTER_ON_MASTER' }, {}, /skip_replication: set it to REPLICATE/],
+  [{ max_allowed_packet: '4096' }, { max_allowed_packet: '16384' }, /max_allowed_packet = 4096, and the primary 16384/],
+  [{ max_allowed_packet: '16384' }, { max_allowed_packet: '4096' }, undefined],
+  [{ lower_case_table_names: '1' }, { lower_case_table_names: '0' }, /lower_case_table_names = 1/],
+  [{ character_set_collations: 'utf8mb4=utf8mb4_bin' }, {}, undefined],
+])('a replica with %o beside a primary with %o has the finding %s', (own, ofPrimary, finding) => {
+  const findings = found([{ ...replica(), settings: own }, primary({}, ofPrimary)])
+  expect(findings).toEqual(finding === undefined ? [] : [expect.stringMatching(finding)])
+})

@@ -10,6 +10,7 @@ import type { LogStart } from '../server/log-start.js'
 import { isActiveBeside, mayBePassiveBeside, memberOf, replicateFromEachOther } from '../server/pair.js'
 import { doubtfulOrigins, executedOf, incarnationOf, refusalOf } from '../server/positions.js'
 import { type Replication, sourceNameOf } from '../server/replication.js'
+import { errantAdvice, variableDifferences } from '../server/rows-view.js'
 
 export interface ServerFacts {
   /** The answer to `CHECK`. */
@@ -45,6 +46,7 @@ const LOGIN_ADVICE: LoginAdvice = {
 const NEEDS_KEY =
   'check the password, because a wrong one also causes this error. If it is correct, use TLS, or on a trusted network add ?allowPublicKeyRetrieval=true to the URL'
 const CHECK_TLS = "check the URL's TLS options, and that the server's certificate is trusted and matches its host name"
+const ONLY_READ_POOL = 'this replica’s results may differ from the primary’s, so at most the read pool uses it'
 
 const warning = (found: string, why: string, advice: string): Problem => ({ severity: 'warning', found, why, advice })
 const asMember = ({ row, replication }: ServerFacts) => memberOf(row, replication)
@@ -133,7 +135,13 @@ function problemsOf(facts: ServerFacts, status: ServerStatus, hasPrimary: boolea
     ...otherBounds(facts.entries, status),
     ...(isPrimary
       ? relaxedFlushing(facts.settings)
-      : [...readOnlyProblems(facts, all), ...replicaProblems(facts), ...errant(facts, writers), ...longLag(status)]),
+      : [
+          ...readOnlyProblems(facts, all),
+          ...replicaProblems(facts),
+          ...errant(facts, writers),
+          ...otherVariables(facts, writers),
+          ...longLag(status),
+        ]),
   ]
 }
 
@@ -294,6 +302,13 @@ function replicaProblems({ row, replication: { follows, status } }: ServerFacts)
   return problems
 }
 
+function otherVariables(replica: ServerFacts, [primary, ...others]: readonly ServerFacts[]): Problem[] {
+  if (primary === undefined || others.length > 0) return []
+  return variableDifferences(replica.settings, primary.settings).map(({ found, advice }) =>
+    warning(found, ONLY_READ_POOL, advice),
+  )
+}
+
 /** Transactions that began on the replica itself, and that the primary lacks. */
 function errant(replica: ServerFacts, [primary, ...others]: readonly ServerFacts[]): Problem[] {
   if (primary?.row.own === undefined || others.length > 0) return []
@@ -306,8 +321,8 @@ function errant(replica: ServerFacts, [primary, ...others]: readonly ServerFacts
     .map(origin => ({
       ...warning(
         `has errant transactions of ${origin}, up to number ${highest.get(origin)}`,
-        'they never reached the primary, so this replica’s data may differ from the primary’s',
-        'if they changed any rows, rebuild the replica from a new copy of the primary',
+        ONLY_READ_POOL,
+        errantAdvice(origin, (ofPrimary.highest.get(origin) ?? 0n) + 1n),
       ),
       mayMissWrites: true,
     }))

@@ -174,6 +174,11 @@ export class Observer {
     return this.#facts
   }
 
+  /** The last answer to `GROUP`. */
+  get variables(): Row {
+    return this.#facts.group
+  }
+
   /** See {@link Peer.takesWrites}. */
   async takesWrites(query: RunQuery, alone: boolean): Promise<boolean> {
     const row = await queryPositionRow(query)

@@ -3,6 +3,7 @@
  *
  * One text serves both: only MySQL 8 and later read a comment that begins with `!80000`, and only MariaDB one with `M!`.
  */
+import { COMPARED_VARIABLES } from './compared-variables.js'
 
 export type Row = Readonly<Record<string, string | null | undefined>>
 
@@ -41,10 +42,11 @@ export const withStart = (sql: string): string => sql.replace('SELECT', `SELECT 
 /** For a server that speaks MySQL's protocol and refuses the queries above. */
 export const PLAIN_CHECK = 'SELECT DATABASE() AS db, @@version AS version, @@read_only AS read_only LIMIT 1'
 
-/** The variables of Group Replication and of semi-synchronous replication exist only with their plugins, so a SELECT would fail. */
+/** The variables of replication's plugins, and those that are compared. Not every server has all, so a SELECT would fail. */
 export const GROUP = `SHOW GLOBAL VARIABLES WHERE Variable_name IN
   ('group_replication_group_name', 'group_replication_gtid_assignment_block_size', 'wsrep_on',
-   'rpl_semi_sync_source_enabled', 'rpl_semi_sync_source_wait_point', 'rpl_semi_sync_master_enabled', 'rpl_semi_sync_master_wait_point')`
+   'rpl_semi_sync_source_enabled', 'rpl_semi_sync_source_wait_point', 'rpl_semi_sync_master_enabled', 'rpl_semi_sync_master_wait_point',
+   ${COMPARED_VARIABLES.map(name => `'${name}'`)})`
 
 /** Needs REPLICATION CLIENT, on MariaDB REPLICA MONITOR. */
 export const REPLICA_STATUS = 'SHOW REPLICA STATUS'

@@ -17,7 +17,7 @@ const OF_BOTH = [
   ...['max_sort_length', 'sql_select_limit', 'sql_auto_is_null'],
 ]
 const OF_MYSQL = ['block_encryption_mode', 'cte_max_recursion_depth', 'windowing_use_high_precision']
-const OF_MARIADB = ['max_recursive_iterations', 'old_mode']
+const OF_MARIADB = ['max_recursive_iterations', 'old_mode', 'default_regex_flags']
 /** The driver asks for them at its login. */
 const CHARACTER_SETS = ['character_set_client', 'character_set_results', 'collation_connection']
 
