@@ -14,7 +14,10 @@ export interface SqlNodeOptions<PoolConfig, Pool> {
   readonly url?: string | undefined
   /** The options for the driver's pool, which Tidemark creates and closes. */
   readonly config?: PoolConfig
-  /** Your own pool, which Tidemark uses but never closes. It needs enough connections for both the application and Tidemark. */
+  /**
+   * Your own pool, which Tidemark uses but never closes. It needs enough connections for both the application and Tidemark, and
+   * the same `types` as the other servers.
+   */
   readonly pool?: Pool
   /** The server's unique name in outcomes, events and messages. Default: `host:port`. */
   readonly name?: string
