@@ -14,7 +14,7 @@
  * - **The server's set-up is never interpreted.** With `init_connect`, a new connection replaces the
  *   reset. Replica connections get the settings of the primary's newest login (`primary-settings.ts`).
  * - **A GTID does not prove rows.** Filtered, unlogged and MEMORY tables are read from the primary
- *   (`unreplicated-tables.ts`).
+ *   (`unreplicated-tables.ts`). Errant transactions leave a replica to the read pool (`server/rows-view.ts`).
  * - **The pool is Tidemark's own** (`connections.ts`). mysql2's pool would not set a connection up again
  *   after a reset.
  * - **The token store's table is replicated,** so a promoted replica may have older rows. Only rows of the
@@ -28,7 +28,7 @@ import { ConfigurationError } from '../../core/support/errors.js'
 import { DEFAULTS } from '../sql/config.js'
 import { READER_OPTIONS } from '../sql/connections/separate-pools.js'
 import { functionAuthority } from '../sql/function-authority.js'
-import { joiningSpec, type MysqlNodeSpec, optionsOf, type TidemarkConfig } from './config.js'
+import { addressSpec, type MysqlNodeSpec, optionsOf, type TidemarkConfig } from './config.js'
 import { entryBoard } from './connections/entry-board.js'
 import { MysqlNode } from './connections/mysql-node.js'
 import { queryPositionRow } from './connections/server-start.js'
@@ -88,7 +88,7 @@ function authorityOf(config: TidemarkConfig, driver: Driver, clock: Clock, timeo
     )
   }
 
-  const { id, options } = joiningSpec(typeof authority === 'string' ? authority : { config: authority }, config, driver)
+  const { id, options } = addressSpec(typeof authority === 'string' ? authority : { config: authority }, config, driver)
   return {
     name: id,
     async ask() {
