@@ -8,6 +8,7 @@ export {
 } from './core/cache/fenced-cache.js'
 export type { Audience } from './core/database/audience.js'
 export type { CanaryResult, Events, FailoverWaitState, RerouteReason } from './core/events/events.js'
+export type { FailoverLoss } from './core/events/failover-loss.js'
 export type { HistogramSnapshot } from './core/events/histogram.js'
 export type { Logger } from './core/events/operator-log.js'
 export type { Outcome } from './core/events/outcome.js'

@@ -105,6 +105,25 @@ tests:
               summary: 'Acknowledged writes to shop may be lost (possibly-lost)'
               runbook: docs/operation/runbook.md#tidemarkwritespossiblylost
 
+  - name: a failover that loses commits pages once for all processes, with the time that it covers
+    interval: 30s
+    input_series:
+      - { series: 'tidemark_failover_losses_total{db="shop",verdict="possibly-lost",pod="a"}', values: '0x10 1x100' }
+      - { series: 'tidemark_failover_losses_total{db="shop",verdict="possibly-lost",pod="b"}', values: '0x10 1x100' }
+      - { series: 'tidemark_failover_losses_total{db="shop",verdict="unseen",pod="c"}', values: '0x10 1x100' }
+      - { series: 'tidemark_failover_loss_start_seconds{db="shop",pod="a"}', values: '0x10 240x100' }
+      - { series: 'tidemark_failover_loss_start_seconds{db="shop",pod="b"}', values: '0x110' }
+      - { series: 'tidemark_failover_loss_start_seconds{db="shop",pod="c"}', values: '0x10 60x100' }
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: TidemarkFailoverLostCommits
+        exp_alerts:
+          - exp_labels: { severity: page, db: shop, verdict: possibly-lost }
+            exp_annotations:
+              summary: 'Commits to shop between 1970-01-01 00:04:00 +0000 UTC and the failover may be lost (possibly-lost)'
+              runbook: docs/operation/runbook.md#tidemarkfailoverlostcommits
+      - { eval_time: 20m, alertname: TidemarkFailoverLostCommits, exp_alerts: [] }
+
   - name: authors who return with the verdict unknown page once per failover, and a proven loss pages each time
     interval: 1m
     input_series:

@@ -88,6 +88,18 @@ groups:
           summary: 'Acknowledged writes to {{ $labels.db }} may be lost ({{ $labels.verdict }})'
           runbook: docs/operation/runbook.md#tidemarkwritespossiblylost
 
+      - alert: TidemarkFailoverLostCommits
+        # The value is the latest time up to which some process knows the commits to be preserved.
+        expr: |
+          max by (db, verdict) (
+            0 * (increase(tidemark_failover_losses_total{verdict!="unseen"}[10m]) > 0)
+            + ignoring (verdict) group_left () {__name__=~"tidemark_failover_loss_start(_seconds)?"}
+          )
+        labels: { severity: page }
+        annotations:
+          summary: 'Commits to {{ $labels.db }} between {{ if gt $value 0.0 }}{{ $value | humanizeTimestamp }}{{ else }}an unknown time{{ end }} and the failover may be lost ({{ $labels.verdict }})'
+          runbook: docs/operation/runbook.md#tidemarkfailoverlostcommits
+
       - alert: TidemarkReadsRefused
         expr: |
           sum by (db) (rate(tidemark_reads_refused_total[5m]))

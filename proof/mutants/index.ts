@@ -9,6 +9,7 @@ import { ORM_HOOK_MUTANTS } from './orm-hooks.js'
 import { PLANNER_MUTANTS } from './planner.js'
 import { POLL_MUTANTS } from './polls.js'
 import { PRESSURE_MUTANTS } from './pressure.js'
+import { PRIMARY_MUTANTS } from './primary.js'
 import { PROXY_MUTANTS } from './proxy.js'
 import { READERS_MUTANTS } from './readers.js'
 import { REQUEST_MUTANTS } from './requests.js'
@@ -31,6 +32,7 @@ export const MUTANTS: readonly SourceMutant[] = [
   ...PLANNER_MUTANTS,
   ...POLL_MUTANTS,
   ...PRESSURE_MUTANTS,
+  ...PRIMARY_MUTANTS,
   ...PROXY_MUTANTS,
   ...READERS_MUTANTS,
   ...REQUEST_MUTANTS,

@@ -4,6 +4,7 @@ import type { LowOffloadNotice } from '../core/database/low-offload.js'
 import type { Observed, ObservedNode } from '../core/database/observed.js'
 import type { DryRunResult } from '../core/dry-run/dry-run-result.js'
 import { type Events, listen } from '../core/events/events.js'
+import { describeLoss } from '../core/events/failover-loss.js'
 import { type HistogramSnapshot, quantile, recordedBetween } from '../core/events/histogram.js'
 import { PRIMARY_REASONS } from '../core/events/primary-reason.js'
 import { reasonsByTime } from '../core/events/read-time.js'
@@ -111,6 +112,7 @@ export class Live {
       'tidemark:warning': ({ message }) => keep(this.#warnings, { message }),
       'tidemark:possibly-lost': ({ position, verdict }: Events['tidemark:possibly-lost']) =>
         keep(this.#lost, { position, verdict, message: `${readablePosition(position)}: ${verdict}` }),
+      'tidemark:failover-loss': loss => keep(this.#lost, { verdict: loss.verdict, message: describeLoss(loss) }),
       'tidemark:token-rejected': ({ reason }: Events['tidemark:token-rejected']) => keep(this.#rejected, { reason }),
     })
 
@@ -196,7 +198,7 @@ export class Live {
       .sort((a, b) => b.reads - a.reads)
   }
 
-  #numbers({ reads, writes, canary, lostWrites, failovers }: Stats): State['numbers'] {
+  #numbers({ reads, writes, canary, lostWrites, failovers, failoverLosses }: Stats): State['numbers'] {
     const paths = Object.values(canary)
     const sum = (values: readonly number[]) => values.reduce((total, value) => total + value, 0)
     const onReplicas = reads.total - sum(Object.values(reads.onPrimary)) - (reads.byRung.sessionCache ?? 0)
@@ -214,6 +216,7 @@ export class Live {
       remoteReads: sum(Object.values(reads.byRemoteRegion ?? {})),
       skippedReplica: writes.skippedReplica ?? 0,
       possiblyLost: sum(Object.values(lostWrites)),
+      losingFailovers: failoverLosses?.byVerdict['possibly-lost'] ?? 0,
       failovers,
       waiting: this.#db.waiting,
     }

@@ -200,6 +200,21 @@ export const MEASURES: readonly Measure[] = Object.freeze([
     // Each series starts at 0. Prometheus cannot see an increase in a series that starts at 1.
     each({ 'possibly-lost': 0, unknown: 0, foreign: 0, ...lostWrites }, 'verdict'),
   ),
+  counter(
+    'failover.losses',
+    '{failover}',
+    'Failovers and restores that may have lost commits.',
+    ['verdict'],
+    ({ failoverLosses }) => each({ 'possibly-lost': 0, unknown: 0, unseen: 0, ...failoverLosses?.byVerdict }, 'verdict'),
+  ),
+  {
+    name: 'tidemark.failover.loss_start',
+    kind: 'gauge',
+    unit: 's',
+    help: 'The Unix time after which the last failover may have lost commits. 0: not known.',
+    labels: [],
+    samples: ({ stats }) => [[(stats.failoverLosses?.last.from ?? 0) / 1_000]],
+  },
   counter('failovers', '{failover}', 'Changes of the primary.', [], ({ failovers }) => [[failovers]]),
   {
     name: 'tidemark.failover.waiting',

@@ -206,6 +206,8 @@ describe.skipIf(chromiumMissing !== undefined)(`in Chromium${title}`, () => {
     const position = '7725432731323357623/1@29138512'
     publish('tidemark:possibly-lost', () => ({ db: db.name, position, verdict: 'possibly-lost', lineage: undefined }))
     await expect.poll(() => text('#lost')).toContain('0/1BC9E50, timeline 1: possibly-lost')
+    publish('tidemark:failover-loss', () => ({ db: db.name, verdict: 'unseen', node: 'near', from: 0, until: 1_000 }))
+    await expect.poll(() => text('#lost')).toContain('cannot tell whether commits after its last poll are lost: from 1970-01-01T')
     await cluster.pause('replica-2')
     try {
       await db.session().query('INSERT INTO notes VALUES (1)')

@@ -15,6 +15,7 @@ const EVENTS: readonly (keyof Events)[] = [
   'tidemark:node',
   'tidemark:primary',
   'tidemark:stray',
+  'tidemark:failover-loss',
   'tidemark:failover-wait',
   'tidemark:token',
   'tidemark:token-rejected',

@@ -32,7 +32,7 @@ export class ClusterPositions extends NodeList {
   /** @internal */
   protected readonly rivalTimelines = new RivalTimelines()
   /** @internal See `Observation.flushed`. */
-  protected flushed: bigint | undefined
+  flushed: bigint | undefined
 
   /**
    * Records that the primary's log had reached `offset`, by a position query that was sent at `sentAt`. Such a query

@@ -33,7 +33,7 @@ import { declaredAddressOf, duplicateProblemOf, resolveDuplicates } from '../fai
 import { isRepetition, standingClaim } from '../failover/standing-choice.js'
 import { Succession } from '../failover/succession.js'
 import { SystemCheck } from '../failover/system-check.js'
-import { whyNoPrimary, whyRefused } from '../failover/why-refused.js'
+import { whyNoPrimary, whyNoSuccessor, whyRefused } from '../failover/why-refused.js'
 import { GtidTracker } from '../gtid/gtid-tracker.js'
 import { isGtidSnapshot } from '../gtid/term.js'
 import type { Node, NodeConfig, NodeProblem } from '../node/node.js'
@@ -280,6 +280,12 @@ export class Cluster extends ClusterPositions {
   /** @internal The last choice of the primary, with its rule. */
   get choice(): Choice {
     return this.#succession.choice
+  }
+
+  /** @internal Why a promoted server does not replace the unreachable primary `node`. `undefined`: none is refused. */
+  whyNotReplaced(node: Node): string | undefined {
+    const isPrimary = this.primary === undefined ? node.role !== 'replica' : node === this.primary
+    return isPrimary ? whyNoSuccessor(node, this.choice, this.#succession) : undefined
   }
 
   /** Whether a server was promoted, and it is not known yet whether it replaces the primary. */

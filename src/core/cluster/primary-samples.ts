@@ -5,7 +5,8 @@
  * `PrimaryLog` cannot serve for this. It is cleared after each idle period, and its monotonic clock may stand still while a
  * serverless platform freezes the process, which would make an old position look recent.
  */
-import type { Position } from '../position/position.js'
+import type { Node } from '../node/node.js'
+import { Position } from '../position/position.js'
 import type { Clock } from '../support/clock.js'
 import type { Cluster } from './cluster.js'
 
@@ -13,13 +14,30 @@ const CAPACITY = 512
 /** Thinning keeps the gap between two samples below this part of their age. */
 const GAP_PER_AGE = 1 / 6
 
-interface Sample {
+export interface Sample {
   /** When the position query was sent, in milliseconds since 1970. Never later than the true time by this host's clock. */
   readonly at: number
+  /** The same time on this process's monotonic clock. */
+  readonly sentAt: number
   readonly position: Position
+  /** The part of `position` that was flushed. */
+  readonly durable: Position
+  readonly node: Node
+  readonly system: string | undefined
+  /** Stays the same when the primary restarts, and changes with a failover. */
+  readonly server: string | undefined
+  readonly incarnation: string | undefined
+}
+
+/** All samples from before `present`, which does not include the last of them. */
+export interface EndedSamples {
+  readonly samples: readonly Sample[]
+  readonly present: Sample
 }
 
 export class PrimarySamples {
+  /** Called when a failover or a restore has made samples invalid. */
+  onEnded: (ended: EndedSamples) => void = () => {}
   readonly #cluster: Cluster
   readonly #clock: Clock
   /** Ordered by time, and each position includes the earlier ones. */
@@ -58,25 +76,34 @@ export class PrimarySamples {
   }
 
   #sample(): void {
-    const { primary, numbering, isIncomplete } = this.#cluster
+    const { primary, numbering, isIncomplete, system, timeline, flushed } = this.#cluster
     // While the choice of the primary is open, its GTID set is older than its last answer.
     const locatedAt = numbering?.term?.last.sentAt ?? primary?.position.locatedAt
     if (isIncomplete || locatedAt === undefined || locatedAt <= this.#locatedAt) return
 
     const position = this.#cluster.polledPosition
-    if (position === undefined) return
+    if (position === undefined || primary === undefined || timeline === undefined) return
 
     this.#locatedAt = locatedAt
 
     // If the wall clock has jumped ahead, the query may have been sent before a freeze, and its answer read after it.
     const earlierOffset = this.#clockOffset
     this.#clockOffset = this.#clock.wallNow() - this.#clock.now()
-    this.#add({ at: locatedAt + Math.min(earlierOffset, this.#clockOffset), position })
+    const at = locatedAt + Math.min(earlierOffset, this.#clockOffset)
+
+    const isFlushed = flushed === undefined || flushed >= (position.offsetIn(timeline) ?? 0n)
+    const durable = isFlushed ? position : Position.at(timeline, flushed)
+    const { incarnation } = primary
+    const server = primary.position.executed?.server ?? timeline
+    this.#add({ at, sentAt: locatedAt, position, durable, node: primary, system, server, incarnation })
   }
 
   /** Drops the samples that a failover, a restore or a clock that was set back has made invalid. */
   #add(sample: Sample): void {
     const samples = this.#samples
+    const last = samples.at(-1)
+    if (last !== undefined && !sample.position.includes(last.position)) this.onEnded({ samples: [...samples], present: sample })
+
     const isInvalid = ({ at, position }: Sample) => at > sample.at || !sample.position.includes(position)
     while (samples.length > 0 && isInvalid(samples.at(-1)!)) samples.pop()
 

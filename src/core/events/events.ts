@@ -13,6 +13,7 @@
 import { channel } from 'node:diagnostics_channel'
 import type { Verdict } from '../position/failover-verdict.js'
 import type { TokenRejection } from '../token/layout.js'
+import type { FailoverLoss } from './failover-loss.js'
 import type { Outcome } from './outcome.js'
 
 /** Part of every event: the name of the database, as given by `name` in its configuration. */
@@ -41,6 +42,8 @@ export interface Events {
   'tidemark:primary': About & { readonly node: string; readonly previous: string | undefined; readonly lineage: string }
   /** A server was promoted while the primary kept running (split brain). Tidemark sends it neither reads nor writes. */
   'tidemark:stray': About & { readonly node: string; readonly primary: string; readonly lineage: string }
+  /** A failover or a restore may have lost commits. Published once for each, in every mode. */
+  'tidemark:failover-loss': About & FailoverLoss
   /** A request started or stopped waiting for a new primary (`failoverWaitMs`). */
   'tidemark:failover-wait': About & { readonly state: FailoverWaitState; readonly waitedMs: number }
   /** Tokens were issued or accepted. `merged` counts the accepted tokens beyond the first one of a request. */

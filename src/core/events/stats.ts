@@ -6,6 +6,7 @@
  */
 import { isLater } from '../position/timeline.js'
 import { type Events, type Listeners, listen } from './events.js'
+import type { FailoverLoss } from './failover-loss.js'
 import { Histogram, type HistogramSnapshot } from './histogram.js'
 import type { Outcome } from './outcome.js'
 
@@ -82,6 +83,8 @@ export interface Stats {
   readonly cache: { readonly fenced: Counts; readonly session: Counts }
   /** Reports of possibly lost writes, by {@link Verdict}. */
   readonly lostWrites: Counts
+  /** What failovers and restores may have lost, in every mode: their number by verdict, and the last one. Absent until the first. */
+  readonly failoverLosses?: { readonly byVerdict: Counts; readonly last: FailoverLoss }
   /** How often another server became the primary. On PostgreSQL, that includes a promotion behind the same address. */
   readonly failovers: number
   /** Waits for the next primary: how many are in progress, and the results and total time of the others. Absent before the first. */
@@ -159,6 +162,8 @@ export class StatsCollector {
   readonly #quorums = new Counter()
   readonly #caches = { fenced: new Counter(), session: new Counter() }
   readonly #lost = new Counter()
+  readonly #losses = new Counter()
+  #lastLoss: FailoverLoss | undefined
   #failoverWaits: Stats['failoverWaits']
   #primaryTimeline: string | undefined
   readonly #canaryReads = new Counter()
@@ -225,6 +230,7 @@ export class StatsCollector {
       quorums: this.#quorums.snapshot(),
       cache: { fenced: this.#caches.fenced.snapshot(), session: this.#caches.session.snapshot() },
       lostWrites: this.#lost.snapshot(),
+      ...(this.#lastLoss && { failoverLosses: { byVerdict: this.#losses.snapshot(), last: this.#lastLoss } }),
       failovers: plain.failovers,
       ...(this.#failoverWaits && { failoverWaits: this.#failoverWaits }),
       canary: this.#canary(),
@@ -313,6 +319,10 @@ export class StatsCollector {
       'tidemark:quorum': ({ size }) => this.#quorums.add(String(size)),
       'tidemark:cache': ({ cache, result }) => this.#caches[cache].add(result),
       'tidemark:possibly-lost': ({ verdict }) => this.#lost.add(verdict),
+      'tidemark:failover-loss': ({ verdict, node, from, until }) => {
+        this.#losses.add(verdict)
+        this.#lastLoss = { verdict, node, from, until }
+      },
       'tidemark:primary': event => this.#countFailover(event),
       'tidemark:failover-wait': event => this.#countFailoverWait(event),
       'tidemark:canary': ({ path, violated, failed }) => {

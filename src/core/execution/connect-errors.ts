@@ -11,3 +11,12 @@ export function markConnectError(error: unknown): void {
 export function isConnectError(error: unknown): error is Error {
   return error instanceof Error && connectErrors.has(error)
 }
+
+/** Adds to the message of a driver's error, once. Its class and code stay, because applications and ORMs decide by them. */
+export function explainConnectError(error: unknown, explanation: string | undefined): void {
+  if (explanation === undefined || !(error instanceof Error) || error.message.endsWith(explanation)) return
+
+  const { message, stack } = error
+  error.message = message === '' ? explanation : `${message}. ${explanation}`
+  if (stack !== undefined) error.stack = stack.replace(/^.*/, header => `${header}. ${explanation}`)
+}

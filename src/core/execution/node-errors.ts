@@ -4,7 +4,7 @@ import type { Monitor } from '../cluster/monitor.js'
 import type { Node } from '../node/node.js'
 import { Reroute } from '../routing/reroute.js'
 import { untilAborted } from '../support/until-aborted.js'
-import { markConnectError } from './connect-errors.js'
+import { explainConnectError, markConnectError } from './connect-errors.js'
 import type { Engine } from './engine.js'
 
 export interface NodeErrorsContext {
@@ -28,7 +28,10 @@ export function noteError(
   const reason = engine.rerouteReasonOf(error, false)
   if (reason === 'busy' && connecting && node === cluster.primary) onFullPool?.(error)
   if (reason !== 'unreachable') return
-  if (connecting) cluster.lose(node, { reason: error instanceof Error ? error.message : String(error), cause: error })
+  if (connecting) {
+    cluster.lose(node, { reason: error instanceof Error ? error.message : String(error), cause: error })
+    explainConnectError(error, cluster.whyNotReplaced(node))
+  }
   monitor.nudge()
 }
 

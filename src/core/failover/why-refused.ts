@@ -78,6 +78,21 @@ export function whyRefused({ node, timelineId, isStray }: Claim, choice: Choice,
   )
 }
 
+/**
+ * What to add to the error of a connection to `silent`, if a promoted server answers and is refused. `undefined`: there is none,
+ * or it is about to take over.
+ */
+export function whyNoSuccessor(silent: Node, choice: Choice, { claims, appointed }: Evidence): string | undefined {
+  const isRefused = (claim: Claim) => claim.node !== silent && isLive(claim) && (claim.isStray || choice.action === 'refuse')
+  const other = appointed === undefined ? claims.all.find(isRefused)?.node : undefined
+  if (other === undefined) return undefined
+
+  const command = other.position.executed
+    ? `call db.usePrimary('${other.id}')`
+    : `run: npx --no tidemark use-primary ${other.id} URL…`
+  return `${silent.id} cannot be reached. ${other.id} accepts writes, but is not used, because it may have been promoted by mistake. If it should be the primary, ${command}`
+}
+
 function howToChoose({ position }: Node): string {
   return position.executed === undefined
     ? 'run: npx --no tidemark use-primary NAME URL…'

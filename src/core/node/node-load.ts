@@ -7,6 +7,8 @@ export class NodeLoad {
    * then polls the replica soon, so that the user's next reads can use it.
    */
   isMissed = false
+  /** When the node last acknowledged a commit whose position this process did not ask for, on the monotonic clock. */
+  committedAt = Number.NEGATIVE_INFINITY
 
   /** Counts a statement or transaction in `inFlight`. Call `noteWorkEnded` exactly once for it, however it ends. */
   noteWorkStarted(): void {
@@ -15,6 +17,10 @@ export class NodeLoad {
 
   noteWorkEnded(): void {
     this.inFlight--
+  }
+
+  noteCommit(now: number): void {
+    this.committedAt = now
   }
 
   /** The waiting room sets the flag, and the monitor clears it. */

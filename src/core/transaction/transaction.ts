@@ -400,6 +400,7 @@ export class Transaction<L extends Lease, K extends L = L> implements PublicTran
     const { policy } = record
     const sharing = record.share(isOpen, mayHavePublished(step.statement, effect, answer))
     if (recordsEnd) await this.#enter(position, sentAt, !isUndone)
+    else if (authors !== undefined && record.mayHaveWritten) this.node.load.noteCommit(this.#host.context.clock.now())
     putStaged?.(isUndone ? undefined : endPosition)
     if (!isOpen) record.puts?.close(endPosition)
 

@@ -237,9 +237,16 @@ const MEANINGS = {
   'canary reads': 'tests that wrote a row and read it back',
   writes: 'committed, or with an unknown result',
   'skipped a replica': 'writes that did not wait for an out-of-sync replica',
-  'possibly lost writes': 'reported to sessions after a failover',
+  'possibly lost writes': 'after a failover; only sessions can count them',
   failovers: 'changes of the primary',
   'reads waiting': 'right now, for a replica to catch up',
+}
+
+/** No process sees the last commits before a failover, so it never knows that none was lost. */
+function lostWritesOf({ possiblyLost, losingFailovers, failovers }) {
+  if (possiblyLost > 0) return [whole.format(possiblyLost), 'bad']
+  if (losingFailovers > 0) return ['some', 'bad']
+  return failovers > 0 ? ['unknown', 'warn'] : ['0']
 }
 
 function showNumbers({ numbers }) {
@@ -256,7 +263,7 @@ function showNumbers({ numbers }) {
     ['canary reads', whole.format(numbers.canaryReads)],
     ['writes', whole.format(numbers.writes)],
     ...(numbers.skippedReplica > 0 ? [['skipped a replica', whole.format(numbers.skippedReplica)]] : []),
-    ['possibly lost writes', whole.format(numbers.possiblyLost), numbers.possiblyLost > 0 ? 'bad' : ''],
+    ['possibly lost writes', ...lostWritesOf(numbers)],
     ['failovers', whole.format(numbers.failovers), numbers.failovers > 0 ? 'warn' : ''],
     ['reads waiting', whole.format(numbers.waiting)],
   ]
@@ -307,10 +314,10 @@ function showReasons(reasons, total) {
   $('#reasons tbody').replaceChildren(...(rows.length > 0 ? rows : [none]))
 }
 
-function showEvents(id, events, text) {
+function showEvents(id, events, text, empty = 'none') {
   const items = events.map(event => element('li', {}, element('time', {}, time(event.at)), text(event)))
   const list = $(id)
-  list.replaceChildren(...(items.length > 0 ? items : [element('li', { class: 'none' }, 'none')]))
+  list.replaceChildren(...(items.length > 0 ? items : [element('li', { class: 'none' }, empty)]))
   // A list that scrolls must be reachable by keyboard.
   list.tabIndex = list.scrollHeight > list.clientHeight ? 0 : -1
 }
@@ -354,7 +361,7 @@ function show(state) {
   showBudgets(state.budgets)
   showAlerts(state.alerts)
   showEvents('#warnings', state.warnings, ({ message }) => message)
-  showEvents('#lost', state.lost, ({ message }) => message)
+  showEvents('#lost', state.lost, ({ message }) => message, 'none that this process has seen')
   showEvents('#rejected', state.rejected, ({ reason }) => reason)
 }
 

@@ -154,7 +154,9 @@ export class Connector {
 
     return this.within(outer, search, waitsOn).catch(error => {
       if (error instanceof Refusal) throw error
-      throw new Refusal({ code: '57P03', message: wireText(`the proxy cannot reach a primary (${reason})`) })
+      const why = cluster.primary === undefined ? cluster.dispute : cluster.whyNotReplaced(cluster.primary)
+      const message = `the proxy cannot reach a primary (${reason})`
+      throw new Refusal({ code: '57P03', message: wireText(why === undefined ? message : `${message}: ${why}`) })
     })
   }
 

@@ -89,7 +89,7 @@ export class ClientSession implements Client, Receiver {
     this.tokens = new Tokens(context)
     this.onPrimary = context.statementsOf(login)
     this.primaryReadTime = new PrimaryReadTime(context.database.cluster.name, context.database.clock)
-    this.#writes = new WriteCounter(context.writes)
+    this.#writes = new WriteCounter(context)
     this.#requests = new RequestReader(context.maxMessageBytes, this.parameters, context)
   }
 

@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, expect, test } from 'vitest'
 import { systemClock } from '../../../src/core/support/clock.js'
 import type { Tidemark } from '../../../src/engines/postgres/index.js'
+import { parseLsn } from '../../../src/engines/postgres/server/lsn.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { openWaiting, until } from '../../support/database.js'
 import { settled } from '../../support/failover.js'
@@ -69,6 +70,8 @@ test('a failover loses writes', async () => {
   await cluster.pauseReceiver('replica-1')
   const authors = Array.from({ length: 3 }, () => db.session())
   for (const author of authors) await settled(author.query(SAVE, ['lost']), 'a write')
+  const written = BigInt(authors[2]!.lastWrite!.position!.split('@')[1]!)
+  await until(() => parseLsn(db.status()[0]!.applied!) >= written, 'a poll has seen the writes')
   await cluster.kill('primary')
   await cluster.promote('replica-1')
   await until(() => log.length > 0, 'the promotion is told')
@@ -76,10 +79,11 @@ test('a failover loses writes', async () => {
     expect((await settled(author.query('SELECT body FROM notes'), 'a read')).rows).toEqual([])
     expect(author.lastOutcome!.possiblyLost).toBe(true)
   }
-  await untilLines(3)
+  await untilLines(4)
   await aMinute()
   expect(log).toEqual([
     'warn: shop: replica-1 is the primary now, after primary',
+    expect.stringMatching(/^warn: shop: replica-1 .* the end of the log that this process saw, .* lost: from /),
     'warn: shop: 3 sessions may have lost writes in the failover to replica-1: their users no longer see these writes. ' +
       'Keep the disk of the old primary: it may still have them.',
     expect.stringMatching(

@@ -8,13 +8,15 @@ const ROLLBACK = 'ROLLBACK'
 
 export class WriteCounter {
   readonly #counts: Context['writes']
+  readonly #database: Context['database']
   /** Whether a write has run since the session was last idle. */
   #hasWritten = false
   /** Whether the last statement has failed, or has rolled back. */
   #isUndone = false
 
-  constructor(counts: Context['writes']) {
-    this.#counts = counts
+  constructor({ writes, database }: Context) {
+    this.#counts = writes
+    this.#database = database
   }
 
   /** Call it for each message of the primary but rows, with the step that the message answers. */
@@ -25,9 +27,15 @@ export class WriteCounter {
     if (type === BACK.error) this.#isUndone = true
     else if (type === BACK.commandComplete) this.#isUndone = bytes.toString('latin1', body, body + ROLLBACK.length) === ROLLBACK
     else if (type === BACK.readyForQuery && bytes[body] === STATUS.idle) {
-      if (!this.#isUndone) this.#counts.certain++
+      if (!this.#isUndone) this.#countCommit()
       this.#hasWritten = this.#isUndone = false
     }
+  }
+
+  #countCommit(): void {
+    const { cluster, clock } = this.#database
+    this.#counts.certain++
+    cluster.primary?.load.noteCommit(clock.now())
   }
 
   /** The connection was lost. A write is in doubt only if the server had been asked to commit it. */

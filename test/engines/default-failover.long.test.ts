@@ -1,0 +1,88 @@
+/** What a failover tells the operator and the callers of a process with default options, on each engine. */
+import { describe, expect, onTestFinished, test } from 'vitest'
+import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing/index.js'
+import { engineOf } from '../../src/verify/engines/index.js'
+import { promisePool } from '../../src/verify/engines/tool-engine.js'
+import { listen } from '../core/fixtures.js'
+import { until } from '../support/database.js'
+import { describeEachFlavor } from '../support/mysql-flavors.js'
+import { PATIENCE_MS } from '../support/patience.js'
+
+const WRITE = 'INSERT INTO orders VALUES (1)'
+const READ = 'SELECT id FROM orders'
+
+function testFailovers(startServers: () => Promise<Cluster>, command: string): void {
+  async function start(pollIntervalMs = 500) {
+    const cluster = await startServers()
+    onTestFinished(() => cluster.close())
+    await cluster.query('primary', 'CREATE TABLE orders (id int)')
+    await cluster.caughtUp()
+
+    const lines: string[] = []
+    const nodes = cluster.nodes.map(name => ({ name, url: cluster.url(name) }))
+    const options = {
+      nodes,
+      pool: {},
+      pollIntervalMs,
+      pollTimeoutMs: PATIENCE_MS,
+      idleAfterMs: 600_000,
+      logger: { warn: (line: string) => lines.push(line) },
+    }
+    const db = await engineOf(cluster.url('primary')).open(options)
+    onTestFinished(() => db.close())
+    return { cluster, db, lines, pool: promisePool(db) }
+  }
+
+  test('the log names the span of time of lost commits', async () => {
+    const { cluster, db, lines, pool } = await start()
+    const losses = listen('tidemark:failover-loss')
+    await cluster.pauseReceiver('replica-1')
+    await pool.query(WRITE)
+    // Two more positions show that a poll was sent after the first write.
+    for (let polls = 0; polls < 2; polls++) {
+      const before = db.status()[0]!.applied
+      await pool.query(WRITE)
+      await until(() => db.status()[0]!.applied !== before, 'the primary was polled again')
+    }
+
+    await cluster.kill('primary')
+    await cluster.promote('replica-1')
+    await until(() => losses.length > 0, 'the loss is reported')
+    // On a busy machine, the fork point may not be read in time.
+    expect(losses).toMatchObject([{ verdict: expect.stringMatching(/possibly-lost|unknown/), node: 'replica-1' }])
+    expect(lines.filter(line => line.includes('lost'))).toEqual([expect.stringMatching(/lost: from .+ to 2\S+Z\./)])
+  })
+
+  test.each(['a statement', 'a transaction'])('the log says that it cannot verify %s after the last poll', async how => {
+    const { cluster, lines, pool } = await start(600_000)
+    await cluster.pauseReceiver('replica-1')
+    const client = await (pool.connect ?? pool.getConnection).call(pool)
+    if (how === 'a statement') await pool.query(WRITE)
+    else for (const sql of ['BEGIN', WRITE, 'COMMIT']) await client.query(sql)
+    client.release()
+
+    await cluster.kill('primary')
+    await cluster.promote('replica-1')
+    await until(() => pool.query(WRITE).then(Boolean, () => false), 'the new primary takes writes')
+    await expect.poll(() => lines.filter(line => line.includes('lost'))).toHaveLength(1)
+  })
+
+  test('once the primary stops beside a stray, the errors name both, and the command that ends the refusal', async () => {
+    const { cluster, db, pool } = await start()
+    await cluster.promote('replica-1', { repoint: false })
+    await until(() => db.status()[1]!.problem?.includes('is a stray') === true, 'the stray is known')
+    await cluster.kill('primary')
+
+    const explained = `primary cannot be reached. replica-1 accepts writes, but is not used, because it may have been promoted by mistake. If it should be the primary, ${command}`
+    for (const sql of [WRITE, READ]) {
+      const failure = () => pool.query(sql).catch(({ code, message }) => ({ code, message }))
+      await expect.poll(failure).toEqual({ code: 'ECONNREFUSED', message: expect.stringContaining(explained) })
+    }
+  })
+}
+
+describe('on PostgreSQL', () =>
+  testFailovers(() => startCluster({ replicas: 1 }), 'run: npx --no tidemark use-primary replica-1'))
+describeEachFlavor('with GTIDs', flavor =>
+  testFailovers(() => startMysqlCluster({ flavor, replicas: 1 }), "call db.usePrimary('replica-1')"),
+)
