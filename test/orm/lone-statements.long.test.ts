@@ -1,15 +1,13 @@
-/** A statement whose connection is released right after it is refused if its state would be lost. */
-import { createRequire } from 'node:module'
+/** `pool.query()` and the adapters refuse a statement that only makes a setting, takes a lock or begins a transaction. */
 import knex from 'knex'
-import { CompiledQuery, Kysely, MysqlDialect, PostgresDialect, sql } from 'kysely'
 import pg from 'pg'
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { Tidemark as Mysql } from '../../src/engines/mysql/index.js'
 import { Tidemark as Postgres } from '../../src/engines/postgres/index.js'
 import { query } from '../../src/orm/attach/attachment.js'
 import { attach } from '../../src/orm/knex/index.js'
+import { openOn } from '../support/scripts.js'
 import { ADAPTERS } from './adapters.js'
-import { describeEachEngine, newId, type Servers } from './servers.js'
+import { describeEachEngine, type Servers } from './servers.js'
 
 const REFUSAL = { code: 'TIDEMARK_CONFIGURATION', message: expect.stringContaining('one checked-out connection') }
 
@@ -21,16 +19,14 @@ const REFUSED = {
     "SELECT set_config('role', 'pg_monitor', false)",
     'SELECT pg_advisory_lock(7)',
     'LISTEN news',
-    'CREATE TEMP TABLE notes (id int)',
   ],
   mysql: [
     'START TRANSACTION',
-    'SET foreign_key_checks = 0',
+    'SET foreign_key_checks = 0, @tenant = 1',
     'SET TRANSACTION READ ONLY',
     "SELECT GET_LOCK('job', 0)",
     'LOCK TABLES notes READ',
     'USE app',
-    'CREATE TEMPORARY TABLE notes (id int)',
   ],
 }
 
@@ -39,28 +35,33 @@ const ACCEPTED = {
   mysql: ['ROLLBACK', 'SET foreign_key_checks = 1', 'SELECT @row := @row + 1 FROM here'],
 }
 
-const LUCID = {
-  postgres: ["SELECT PG_TRY_ADVISORY_LOCK('1') as lock_status;", "SELECT PG_ADVISORY_UNLOCK('1') as lock_status;"],
-  mysql: ["SELECT GET_LOCK('1', 0) as lock_status;", "SELECT RELEASE_LOCK('1') as lock_status;"],
-} as const
+/** A script's own switches and tables stay with it. The settings are those of MikroORM's and Strapi's schema tools. */
+const OF_SCRIPT = {
+  postgres: [
+    "set names 'utf8';\nset session_replication_role = 'replica';",
+    'CREATE TEMP TABLE scratch (id int)',
+    'INSERT INTO scratch VALUES (1)',
+    'INSERT INTO replies VALUES (-1)',
+    'DROP TABLE scratch',
+    "set session_replication_role = 'origin';",
+  ],
+  mysql: [
+    'set names utf8mb4;',
+    'set foreign_key_checks = 0;',
+    'set session sql_require_primary_key = 0;',
+    'CREATE TEMPORARY TABLE scratch (id int)',
+    'INSERT INTO scratch VALUES (1)',
+    'INSERT INTO replies VALUES (-1)',
+    'DROP TABLE scratch',
+    'set foreign_key_checks = 1;',
+  ],
+}
 
 type Send = (text: string) => Promise<unknown>
 
-function openOn({ engine, login, options }: Servers, more: object): Postgres {
-  const db = (engine === 'postgres' ? Postgres : Mysql).open({ primary: { config: login() }, ...options(more) } as never)
-  onTestFinished(() => db.close())
-  return db as Postgres
-}
-
-function kyselyOn(servers: Servers, more: object, hooks = {}): Kysely<unknown> {
-  const config = { pool: openOn(servers, more).pool, ...hooks } as never
-  return new Kysely({ dialect: servers.engine === 'postgres' ? new PostgresDialect(config) : new MysqlDialect(config) })
-}
-
 function pathsOf(servers: Servers): Record<string, (logger: object) => Promise<Send>> {
   const { engine, login } = servers
-  const open = (more: object) => openOn(servers, more)
-  const throughKysely = (orm: Kysely<unknown>) => (text: string) => sql.raw(text).execute(orm)
+  const open = (more: object) => openOn(servers, { guarantee: 'read-your-writes', ...more })
   const through = (pool: unknown) => (text: string) => query(pool as never, text)
 
   const ofAdapters = Object.entries(ADAPTERS).map(([name, create]) => {
@@ -82,8 +83,6 @@ function pathsOf(servers: Servers): Record<string, (logger: object) => Promise<S
       const session = open({ logger }).session()
       return text => session.query(text)
     },
-    Kysely: async logger => throughKysely(kyselyOn(servers, { logger, guarantee: 'latest' })),
-    'Kysely with one server': async logger => throughKysely(kyselyOn(servers, { logger, replicas: [] })),
     ...Object.fromEntries(ofAdapters),
   }
 }
@@ -95,50 +94,26 @@ function testKnex({ engine, login, options }: Servers): void {
     await attach(orm, options())
     return orm
   }
-  const setting = engine === 'postgres' ? "set session_replication_role = 'replica';" : 'set foreign_key_checks = 0;'
+  const setting = engine === 'postgres' ? 'SET ROLE pg_monitor' : 'SET @tenant = 1'
 
   test('a setting is accepted wherever later statements share its connection', async () => {
     const orm = await attached()
     const connection = await orm.client.acquireConnection()
     await orm.raw(setting).connection(connection)
+    await orm.raw('SELECT 1').connection(connection)
     await orm.client.releaseConnection(connection)
     await orm.transaction(async transaction => void (await transaction.raw(setting)))
     await orm.schema.raw(setting).raw('SELECT 1')
 
     await expect(orm.schema.raw(setting)).rejects.toMatchObject(REFUSAL)
   })
-
-  test("the settings of MikroORM's schema tools are accepted while it is loaded", async () => {
-    const orm = await attached()
-    await expect(orm.raw(setting)).rejects.toMatchObject(REFUSAL)
-
-    const { cache } = createRequire(import.meta.url)
-    const path = '/app/node_modules/@mikro-orm/knex/index.js'
-    cache[path] = { exports: {} } as NodeJS.Module
-    onTestFinished(() => void delete cache[path])
-
-    await orm.raw(setting)
-    await expect(orm.raw(REFUSED[engine][2])).rejects.toMatchObject(REFUSAL)
-  })
-
-  test("Lucid's migration lock lasts until its unlock, or until Knex is destroyed", async () => {
-    const [orm, other] = [await attached(), await attached()]
-    const [lock, unlock] = LUCID[engine]
-    const statusOf = (each: typeof orm, text: string) =>
-      each.raw(text).then(result => Number((result.rows ?? result[0])[0].lock_status))
-
-    expect(await statusOf(orm, lock)).toBe(1)
-    await orm('notes').insert({ id: newId() })
-    expect(await statusOf(other, lock)).toBe(0)
-    expect(await statusOf(orm, unlock)).toBe(1)
-
-    expect(await statusOf(other, lock)).toBe(1)
-    await other.destroy()
-    await expect.poll(() => statusOf(orm, lock)).toBe(1)
-  })
 }
 
-describeEachEngine('a lone statement', servers => {
+describeEachEngine('a lone statement', testLoneStatements, () => [
+  'CREATE TABLE replies (id int, FOREIGN KEY (id) REFERENCES notes (id))',
+])
+
+function testLoneStatements(servers: Servers): void {
   const { engine } = servers
 
   test.for(Object.entries(pathsOf(servers)))('through %s is refused and logged if it only leaves state', async ([, open]) => {
@@ -154,33 +129,14 @@ describeEachEngine('a lone statement', servers => {
 
   describe('in Knex', () => testKnex(servers))
 
-  test('in Kysely, a setting is accepted from a hook, or on a connection that then needs no query', async () => {
-    const setting = CompiledQuery.raw(servers.sql.setZone)
-    const onReserveConnection = (connection: Pick<Kysely<unknown>, 'executeQuery'>) => connection.executeQuery(setting)
-    const orm = kyselyOn(servers, { guarantee: 'latest' }, { onReserveConnection })
+  test.for(Object.entries(pathsOf(servers)))("through %s, a script's own state lasts until it is undone", async ([, open]) => {
+    const send = await open({ warn() {} })
 
-    await orm.connection().execute(async () => {})
-    await orm.connection().execute(connection => connection.executeQuery(setting))
-    expect((await sql.raw(servers.sql.noon).execute(orm)).rows).toMatchObject([{ noon: '20' }])
-
-    await expect(orm.executeQuery(setting)).rejects.toMatchObject(REFUSAL)
-  })
-
-  test("in Kysely, a setting that fails keeps the server's error", async () => {
-    await expect(sql`SET nonsense = 1`.execute(kyselyOn(servers, {}))).rejects.toThrow('nonsense')
+    for (const text of OF_SCRIPT[engine]) await send(text)
+    await expect(send('INSERT INTO replies VALUES (-1)')).rejects.toThrow(/foreign key/)
   })
 
   if (engine !== 'postgres') return
-
-  test("in Kysely, a hook that only repeats the connections' time zone hides no lone setting", async () => {
-    const repeated = CompiledQuery.raw("SET TIME ZONE 'Europe/Oslo'")
-    const onReserveConnection = (connection: Pick<Kysely<unknown>, 'executeQuery'>) => connection.executeQuery(repeated)
-    const orm = kyselyOn(servers, { guarantee: 'latest', pool: { options: '-c TimeZone=Europe/Oslo' } }, { onReserveConnection })
-    await sql`DELETE FROM notes WHERE false`.execute(orm)
-
-    await orm.executeQuery(repeated)
-    await expect(sql`SET ROLE pg_monitor`.execute(orm)).rejects.toMatchObject(REFUSAL)
-  })
 
   test('is refused as a query object, too', async () => {
     const db = Postgres.open({ primary: servers.cluster.url('primary'), ...servers.options() } as never)
@@ -188,4 +144,4 @@ describeEachEngine('a lone statement', servers => {
 
     await expect(db.pool.query(new pg.Query('SET ROLE pg_monitor', [], () => {}))).rejects.toMatchObject(REFUSAL)
   })
-})
+}

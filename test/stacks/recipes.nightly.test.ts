@@ -69,10 +69,9 @@ afterAll(async () => {
 describe('stacks, on PostgreSQL', () => {
   testStacks('PostgreSQL', startPostgres, [...ADAPTERS, ...RECIPES])
 
-  test('a SET is refused only if its library has checked out a client just for it', async () => {
-    const url = servers.cluster.url('primary')
-    const refused = ['pg-promise', 'Kysely', 'MikroORM'].map(name => `${name}: TIDEMARK_CONFIGURATION`)
-    expect(await app.run(process.execPath, ['dist/lone-statements.js', url])).toContain(JSON.stringify(refused))
+  test('a lone SET ROLE lasts for a session, and gets the next statement of other work refused', async () => {
+    const output = await app.run(process.execPath, ['dist/lone-statements.js', servers.cluster.url('primary')])
+    expect(output).toContain(JSON.stringify(Array(3).fill(['pg_monitor', 'TIDEMARK_CONFIGURATION'])))
   })
 })
 describeFlavor('mysql', 'stacks', () => testStacks('MySQL', startMysql, ADAPTERS))

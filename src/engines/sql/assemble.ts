@@ -37,13 +37,17 @@ export function assemble<T extends DatabaseTypes>(
   const config = { ...given, guarantee: guaranteeOf(given) }
   const hasDefaultGuarantee = config.guarantee === 'latest'
   const engine = dialect.engine(host)
-  const { idleAfterMs = idleAfterMsFor(Math.max(...specs.map(dialect.poolIdleMs))) } = config
+  const poolIdleMs = Math.max(...specs.map(dialect.poolIdleMs))
+  const { idleAfterMs = idleAfterMsFor(poolIdleMs) } = config
   const database: Core<T> = new Database(engine, specs, { ...config, idleAfterMs }, dialect.isRemoteRegion, codec)
 
   const opening = new Opening(database.clock, database.cluster, () => database.nodes)
   const tableScopes = config.scopes === 'tables'
   const statements = dialect.statements({ executor: database.executor, opening, tableScopes, hasDefaultGuarantee }, database)
   statements.frequentWrites.isInBackground = () => current.isInBackground
+  statements.left.callers.isInBackground = () => current.isInBackground
+  statements.left.idleMs = poolIdleMs
+  statements.checkOut = options => dialect.checkOut({ ...options, statements })
   database.executor.currentSession = () => current.session
 
   const configured = {

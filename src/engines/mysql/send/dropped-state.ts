@@ -1,5 +1,6 @@
 /** Logs the state that Tidemark has removed from a connection, and refuses a statement that is known to rely on it. */
 import type { OperatorLog } from '../../../core/events/operator-log.js'
+import type { Scope } from '../../../core/execution/execution-context.js'
 import { ConfigurationError } from '../../../core/support/errors.js'
 import type { Lease } from '../connections/lease.js'
 import { IN_TRANSACTION, statusOf } from '../driver/server-status.js'
@@ -17,25 +18,33 @@ const RELEASE_LOCK = 'RELEASE_LOCK()'
 const IDS = /^(?:LAST_INSERT_ID\(\)|LASTVAL\(\)|@@.*(?:identity|last_insert_id))$/
 const REMEDY = 'Send statements that belong together on one connection from getConnection()'
 
+/** The user variables that a statement has assigned beside its work, and its caller. */
+export interface Assigned {
+  readonly caller: object
+  readonly names: readonly string[]
+}
+
 export class DroppedState {
   readonly #log: OperatorLog
+  readonly #callerOf: (scope: Scope) => object | undefined
   readonly #checkedVariables = new Set<string>()
-  /** The variables that a lease's only statement has assigned. A plain pool would have kept them for the next statement. */
-  readonly #droppedVariables = new Set<string>()
+  /** By caller, the variables that a lease's only statement has assigned. A plain pool would have kept them for the next statement. */
+  readonly #droppedVariables = new WeakMap<object, Set<string>>()
   /** A plain pool would lend this connection next. */
   #lastReleased: object | undefined
   /** The same among the connections that can write, since a read elsewhere has changed no id. */
   #lastWriter: object | undefined
 
-  constructor(log: OperatorLog) {
+  constructor(log: OperatorLog, callerOf: (scope: Scope) => object | undefined) {
     this.#log = log
+    this.#callerOf = callerOf
   }
 
   /**
    * The first statement of a lease expects this state. If a promise is returned, the statement waits for it. It rejects if the
    * state is known to be gone, because the statement would go on with 0, NULL, or the id or warnings of another statement.
    */
-  beforeFirstStatement(lease: Lease, expects: readonly string[], user: unknown): Promise<void> | undefined {
+  beforeFirstStatement(lease: Lease, expects: readonly string[], user: Scope): Promise<void> | undefined {
     const builtIn = expects.filter(name => !USER_VARIABLE.test(name))
     for (const name of builtIn) this.#ofExpected(name)
 
@@ -52,17 +61,27 @@ export class DroppedState {
     const checked = this.#checkedVariables
     const unchecked = expects.filter(name => !checked.has(name)).slice(0, MAX_VARIABLES - checked.size)
     for (const name of unchecked) checked.add(name)
-    const variables = expects.filter(name => unchecked.includes(name) || this.#droppedVariables.has(name))
-    return variables.length === 0 ? undefined : this.#checkVariables(lease, variables)
+    const caller = this.#callerOf(user)
+    const dropped = caller && this.#droppedVariables.get(caller)
+    const variables = expects.filter(name => unchecked.includes(name) || dropped?.has(name))
+    return variables.length === 0 ? undefined : this.#checkVariables(lease, variables, dropped)
   }
 
-  /** Call it when the application is done with a connection. `assigns`: the variables of the lease's only statement. */
-  noteRelease({ connection, writes, checked }: Lease, assigns: readonly string[] | undefined): void {
+  /** Call it in the statement's context. State that is a statement's only purpose stays with its caller instead. */
+  assignedBy({ assigns, onlyLeavesState }: Statement, scope: Scope): Assigned | undefined {
+    const caller = assigns === undefined || onlyLeavesState ? undefined : this.#callerOf(scope)
+    return caller && assigns && { caller, names: assigns }
+  }
+
+  /** Call it when the application is done with a connection. `assigned`: by the lease's only statement. */
+  noteRelease({ connection, writes, checked }: Lease, assigned: Assigned | undefined): void {
     this.#lastReleased = connection
     if (writes !== undefined && !checked.isReader) this.#lastWriter = connection
-    if (assigns === undefined) return
+    if (assigned === undefined) return
 
-    for (const name of assigns) if (this.#droppedVariables.size < MAX_VARIABLES) this.#droppedVariables.add(name)
+    const dropped = this.#droppedVariables.get(assigned.caller) ?? new Set()
+    for (const name of assigned.names) if (dropped.size < MAX_VARIABLES) dropped.add(name)
+    this.#droppedVariables.set(assigned.caller, dropped)
   }
 
   /** Warns if no reset can undo a USE on this connection. */
@@ -79,16 +98,16 @@ export class DroppedState {
 
   /** A connection is released right after its only statement. */
   atRelease({ connection }: Lease, statement: Statement, sql: string): void {
-    if (statement.transactionAfter === 'open' || (statement.leavesState && !statement.isMulti)) this.ofStatement(sql)
+    if (statement.transactionAfter === 'open' || (statement.leavesState && !statement.isMulti)) this.#ofStatement(sql)
     else if (statement.mayWrite && statusOf(connection) & IN_TRANSACTION) this.ofTransaction()
   }
 
   /** The statement has left state, and no statement has followed on its connection. */
-  ofStatement(sql: string): void {
+  #ofStatement(sql: string): void {
     const kind = KIND.exec(sql)?.[1]?.replace(/\s+/g, ' ').toUpperCase()
     this.#log.once(
       { kind: 'dropped-state', subject: kind ?? '', max: MAX_KINDS },
-      `${kind === undefined ? 'a statement' : `"${kind} …"`} has left session state or an open transaction, and its connection was released at once. Tidemark has removed that state, so later statements run without it. ${REMEDY}. For settings of all connections, use pool.on('connection'). For an ORM's migrations, see docs/recipes/mysql.md`,
+      `${kind === undefined ? 'a statement' : `"${kind} …"`} has left session state or an open transaction, and its connection was released at once. Tidemark has removed that state, so later statements run without it. ${REMEDY}. For settings of all connections, use pool.on('connection')`,
     )
   }
 
@@ -107,14 +126,14 @@ export class DroppedState {
   }
 
   /** The `connection` event or `init_connect` may set a variable on every connection, so the server is asked. */
-  async #checkVariables({ wire }: Lease, names: readonly string[]): Promise<void> {
+  async #checkVariables({ wire }: Lease, names: readonly string[], dropped: ReadonlySet<string> | undefined): Promise<void> {
     const columns = names.map((name, index) => `${name} IS NULL AS v${index}`)
     const [row] = await wire.query(`SELECT ${columns} LIMIT 1`).catch(() => [])
     const missing = names.filter((_, index) => row?.[`v${index}`] === '1')
     for (const name of missing) this.#ofExpected(name)
 
-    const dropped = missing.find(name => this.#droppedVariables.has(name))
-    if (dropped !== undefined) throw refusalFor(dropped)
+    const lost = missing.find(name => dropped?.has(name))
+    if (lost !== undefined) throw refusalFor(lost)
   }
 
   #ofExpected(name: string): void {

@@ -7,8 +7,6 @@ import type { Statements } from '../send/statements.js'
 export interface CheckoutOptions extends SqlCheckoutOptions<PostgresTypes> {
   readonly driver: Driver
   readonly statements: Statements
-  /** The object that the application has got for this checkout. */
-  readonly client?: () => unknown
   readonly onRelease?: (error: Error | boolean | undefined, settled: Promise<unknown>) => void
   /** Called when the client begins to keep a connection, and with `undefined` when it gives the connection back. */
   readonly onHold?: (connection: Connection | undefined) => void

@@ -4,13 +4,14 @@ import type pg from 'pg'
 import { usesRemoteApply } from '../../../core/routing/write-policy.js'
 import type { Transaction } from '../../../core/transaction/transaction.js'
 import type { StepAnswer, StepOutcome, StepPlan, TransactionLink } from '../../../core/transaction/transaction-steps.js'
+import { separatePoolOf } from '../../sql/connections/separate-pools.js'
 import { type ClientStatement, type Effect, SqlHeldConnection, type StatementResult } from '../../sql/pool/held-connection.js'
 import { keepsSnapshot } from '../../sql/pool/keep-movable.js'
 import type { Lease } from '../connections/application/lease.js'
 import { beginWithSettings, settingsOf } from '../connections/application/transaction-settings.js'
 import type { PooledRow } from '../connections/identify/pooler.js'
 import { settleOnFailure } from '../driver/cursor-failure.js'
-import { hasAllAnswers, isDestroyed, isPipelined, type QueryInput, send, sendAndWait } from '../driver/driver.js'
+import { allowExit, hasAllAnswers, isDestroyed, isPipelined, type QueryInput, send, sendAndWait } from '../driver/driver.js'
 import { breaksConnection, isDriverTimeout, isServerError, rerouteReasonOf } from '../driver/driver-errors.js'
 import type { Fetches } from '../driver/plan.js'
 import type { Reply } from '../driver/steps.js'
@@ -67,6 +68,24 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
     super(transaction, statements)
     this.#statements = statements
     this.#settings = settings
+  }
+
+  get isClosed(): boolean {
+    return isDestroyed(this.lease.connection)
+  }
+
+  get isWanted(): boolean {
+    const separate = this.target.separate.find(separatePoolOf(this.lease.connection))
+    return separate ? separate.waitingCount > 0 : this.target.waitingCount > 0 && (this.target.node.freeConnections() ?? 0) <= 0
+  }
+
+  /** A plain pool would count the connection as idle. */
+  rest(): void {
+    if (this.target.pool.options.allowExitOnIdle) allowExit(this.lease.connection)
+  }
+
+  wake(): void {
+    if (this.target.pool.options.allowExitOnIdle) (this.lease.connection as { ref?(): void }).ref?.()
   }
 
   /** Whether a cursor needs a transaction: to stay on one server behind a pooler, or to get the client's settings. */

@@ -102,6 +102,9 @@ export function noteRelease(connection: object): void {
   else if (releasedBy !== undefined) repetitions.set(connection, { releasedBy })
 }
 
+/** One object for all work that a call of repeated listeners has started. `undefined` for other work. */
+export const listenerCall = (): object | undefined => storage.getStore()?.call
+
 /** Whether the caller is a repeated listener, whose statements for a pool must go through {@link asPoolWork}. */
 export const isListener = (): boolean => storage.getStore()?.connection !== undefined
 

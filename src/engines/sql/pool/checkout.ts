@@ -23,6 +23,8 @@
  *
  * Two short states can come before `Pinned`, so that it has no exceptions. `Untouched` survives a failover, and `Provisional`
  * has a transaction that may not need the primary after all.
+ *
+ * A client that has only left state passes its connection to its caller's next client (`../state/left-states.ts`).
  */
 
 import type { Scope } from '../../../core/execution/execution-context.js'
@@ -41,6 +43,8 @@ import { withSide } from '../options/pool-options.js'
 import { NO_OPTIONS, type PoolSide, type StatementOptions } from '../options/query-options.js'
 import { refusalOf } from '../send/refusals.js'
 import type { SqlStatements } from '../send/statements.js'
+import { CheckoutState } from '../state/checkout-state.js'
+import type { Repeated } from '../state/left-states.js'
 import { runsAnywhere, type SqlStatement } from '../statement/classified.js'
 import type { Input, SqlTypes, Values } from '../statement/sql-types.js'
 import type { TransactionModes } from '../statement/transaction-modes.js'
@@ -53,7 +57,6 @@ import { Unconnected } from './client-states/unconnected.js'
 import { Untouched } from './client-states/untouched.js'
 import { type ClientStatement, type SqlHeldConnection, type StatementResult, sessionOf } from './held-connection.js'
 import { keepsSnapshot, mustStayMovable } from './keep-movable.js'
-import { LoneCheckout } from './lone-checkout.js'
 import type { PlainTransaction } from './plain-transaction.js'
 import { StatementQueue } from './statement-queue.js'
 
@@ -69,6 +72,8 @@ export interface SqlCheckoutOptions<T extends SqlTypes> {
   readonly share?: Share | undefined
   /** @internal Set for a client of one of the two pools. */
   readonly side?: PoolSide | undefined
+  /** @internal Whether the client is for one statement that releases its caller's lock: see `Left.isFor`. Default false. */
+  readonly isForUnlock?: boolean
   /** Called when all statements so far have ended. */
   readonly onDrain?: () => void
   /**
@@ -78,6 +83,8 @@ export interface SqlCheckoutOptions<T extends SqlTypes> {
   readonly onConnectFailed?: (() => void) | undefined
 }
 
+const NOTHING: readonly string[] = []
+
 export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnection<T> = SqlHeldConnection<T>>
   implements Client<T, C>
 {
@@ -85,7 +92,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   heldConnection: C | undefined
   readonly statements: SqlStatements<T>
   readonly queue: StatementQueue
-  protected readonly lone: LoneCheckout<T>
+  protected readonly own: CheckoutState<T>
   readonly #options: SqlCheckoutOptions<T>
   /** What the client has seen with commit wait. After a statement of a session, it is that session's. */
   #bookmark: Bookmark | undefined
@@ -104,7 +111,8 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   constructor(options: SqlCheckoutOptions<T>) {
     this.#options = options
     this.statements = options.statements
-    this.lone = new LoneCheckout(this.statements)
+    const caller = this.statements.left.callers.current(options.scope(), options.share)
+    this.own = new CheckoutState(this.statements, caller, options.isForUnlock === true)
     this.queue = new StatementQueue(() => this.isClosed && !this.outlivesConnection, options.onDrain)
     this.stopCounting = this.statements.openCheckouts.begin()
   }
@@ -115,9 +123,6 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   /** Whether the error has a known cause on a replica: it lacks a migration, has failed, or refuses what the primary does. */
   abstract mayWorkOnPrimary(classified: T['classified'], error: unknown): boolean
 
-  /** Whether the connection that the client keeps has closed. */
-  abstract get isClosed(): boolean
-
   /** Emits the events of a lost connection, which were held back while the client could outlive it. */
   abstract reportLoss(error: unknown): void
 
@@ -126,6 +131,16 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
 
   /** Called when the client begins to keep a connection, and with `undefined` before it releases the connection. */
   protected abstract onHold(heldConnection: C | undefined): Promise<void> | undefined
+
+  /** Whether the connection that the client keeps has closed. */
+  get isClosed(): boolean {
+    return this.heldConnection?.isClosed === true
+  }
+
+  /** The texts that the client has answered itself, and holds back for its next transaction. */
+  protected get unsent(): readonly string[] {
+    return NOTHING
+  }
 
   get isOnPrimary(): boolean {
     return this.heldConnection?.onPrimary === true
@@ -185,7 +200,6 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
       const endsTransaction = () => this.inTransaction && this.#factsOf(input).kind === 'end'
       done = await this.enqueue(() => this.#runCancellable(input, values, options), endsTransaction, input)
     } catch (error) {
-      this.lone.ruleOut()
       throw this.failed(error)
     }
 
@@ -193,11 +207,6 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     if (acknowledged !== undefined) options.logEntry?.noteHeld()
     if (acknowledged !== undefined) await acknowledged
     return done.result
-  }
-
-  /** The error that the application's `release()` of `client` must throw after its work: see `lone-checkout.ts`. */
-  refusalAtRelease(client?: unknown): Error | undefined {
-    return this.lone.last === undefined || this.isBusy || this.isReleased ? undefined : this.lone.refusal(client)
   }
 
   /** Releases the client, and its connection when all statements have ended. With `discard`, that is closed at once. */
@@ -222,6 +231,8 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
 
   /** Takes a connection, and enters the state for it. `plain`: the transaction that begins there, if it lacks READ ONLY. */
   async holdConnection(scope: Scope, options: HoldOptions = NO_OPTIONS, plain?: PlainTransaction<T>): Promise<C> {
+    if (this.continueOnConnection()) return this.#connection
+
     let connection: C
     try {
       connection = await this.queue.waitFor(wait =>
@@ -245,13 +256,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   }
 
   releaseConnection(): void {
-    const { heldConnection } = this
-    if (heldConnection === undefined) return
-
-    this.heldConnection = undefined
-    this.state = new Unconnected(this)
-    this.onHold(undefined)
-    heldConnection.release(this.isDiscarded)
+    this.#letGo()?.release(this.isDiscarded)
   }
 
   /** See {@link SqlCheckoutOptions.onConnectFailed}. */
@@ -355,7 +360,6 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
       this.queue.throwIfAborted()
       const classified = this.statements.classify(text, options, this.heldConnection?.transaction.kept)
       this.#refuseWrite(classified, text)
-      this.lone.noteStatement(text, classified)
       return this.state.run({ input, values, classified, scope, options, isRetry })
     }
 
@@ -365,7 +369,6 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
 
   /** Lends `work` a connection for a cursor or a stream. Call it within {@link enqueue}. */
   protected async stream(text: string | undefined, work: StreamWork<T, C>): Promise<unknown> {
-    this.lone.ruleOut()
     const scope = this.#options.scope(text)
     const entry = needsEntry(NO_OPTIONS) ? this.statements.beginEntry(scope, text) : undefined
     if (entry === undefined) return await this.#stream(scope, text, NO_OPTIONS, work)
@@ -379,6 +382,10 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
 
   async #stream(scope: Scope, text: string | undefined, own: StatementOptions, work: StreamWork<T, C>): Promise<unknown> {
     try {
+      const continuing = this.#continue()
+      if (continuing !== undefined) await continuing
+      if (!this.own.isSettled) this.own.noteUse(this.own.before(text, undefined, this.inTransaction)?.makes)
+
       const options = withSide(this.#options, scope, this.#optionsFor(scope, text, own))
       const ready = this.#whenReady(scope, text, options)
       if (ready !== undefined) await ready
@@ -392,9 +399,52 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   #runCancellable(input: Input<T>, values: Values<T>, options: StatementOptions): Running<T> {
     const fail = (error: unknown) => this.#fail(input, options, error)
     try {
-      return this.runNow(input, values, options).catch(fail)
+      if (this.own.isSettled) return this.runNow(input, values, options).catch(fail)
+
+      const running = this.#continue()?.then(() => this.#runNoting(input, values, options))
+      return (running ?? this.#runNoting(input, values, options)).catch(fail)
     } catch (error) {
       return fail(error)
+    }
+  }
+
+  /** Runs a statement of a client whose state may stay with its caller. */
+  #runNoting(input: Input<T>, values: Values<T>, options: StatementOptions): Running<T> {
+    const text = this.statements.textOf(input)
+    const change = this.own.before(text, values, this.inTransaction)
+    if (change === undefined || text === undefined) return this.runNow(input, values, options)
+
+    if (this.own.unlocksElsewhere(change)) {
+      const { share, side } = this.#options
+      const scope = this.#options.scope(text)
+      return this.statements.runOnClient(scope, input, values, { ...options, share, side }, true).then(result => ({ result }))
+    }
+
+    return this.runNow(input, values, options).then(done => {
+      const lookingUp = this.own.after({ text, values }, change, done.result, this.heldConnection?.lease)
+      return lookingUp?.then(() => done) ?? done
+    })
+  }
+
+  /** Takes over the connection with the state that the caller has left. Returns whether there is one. */
+  protected continueOnConnection(): boolean {
+    const connection = this.own.takeConnection() as C | undefined
+    if (connection !== undefined) void this.#keep(connection, new Pinned(this, connection))
+    return connection !== undefined
+  }
+
+  /** Takes over all state that the caller has left. Returns a promise if statements must make a part of it again. */
+  #continue(): Promise<void> | undefined {
+    this.continueOnConnection()
+    const repeated = this.own.takeRepeated()
+    return repeated === undefined ? undefined : this.#repeat(repeated)
+  }
+
+  /** A transaction begins on the primary now, because only a connection to the primary can pass to the next client. */
+  async #repeat(statements: readonly Repeated[]): Promise<void> {
+    for (const { text, values } of statements) {
+      const begins = this.#factsOf(text).kind === 'begin'
+      await this.runNow(text, values as Values<T>, begins ? { on: 'primary' } : NO_OPTIONS)
     }
   }
 
@@ -403,6 +453,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
    * was sent. The application cannot tell, so its transaction must fail as it would on the server, or the rest would commit.
    */
   async #fail(input: Input<T>, { signal }: StatementOptions, error: unknown): Promise<never> {
+    this.own.noteUse()
     if (this.#failsWaiting(input, error)) this.queue.failWaiting(error)
 
     if (this.queue.isCancelled || signal?.aborted) {
@@ -457,8 +508,33 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   }
 
   #finishRelease(): void {
-    this.releaseConnection()
+    if (this.own.isSettled || !this.#leaveState()) this.releaseConnection()
     this.stopCounting()
+  }
+
+  /** Returns whether the client's state stays with its caller. */
+  #leaveState(): boolean {
+    const { heldConnection: connection, unsent } = this
+    const isEnded = this.isDiscarded || this.isClosed || connection?.isSpoiled === true
+    const left = this.own.release({ connection, isEnded, unsent })
+    if (left === undefined) return false
+
+    this.#letGo()
+    if (connection?.onPrimary === false) void connection.leave()
+    else connection?.pin()
+    this.statements.left.keep(left.caller, left.state)
+    return true
+  }
+
+  /** Returns the connection that the client has held until now. */
+  #letGo(): C | undefined {
+    const { heldConnection } = this
+    if (heldConnection === undefined) return undefined
+
+    this.heldConnection = undefined
+    this.state = new Unconnected(this)
+    this.onHold(undefined)
+    return heldConnection
   }
 
   #factsOf(input: Input<T>): SqlStatement {

@@ -91,6 +91,18 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
   /** Whether the statement asks for its connection's id. Cancelling by a replica's id would hit another connection on the primary. */
   protected abstract showsConnectionId(classified: T['classified']): boolean
 
+  /** Whether the connection has closed. */
+  abstract get isClosed(): boolean
+
+  /** Whether other callers wait for a connection of its pool. */
+  abstract get isWanted(): boolean
+
+  /** Called when the connection begins to wait for its caller's next checkout. `giveUp` releases it at once. */
+  abstract rest(giveUp: () => void): void
+
+  /** Ends {@link rest}. */
+  abstract wake(): void
+
   get lease(): T['lease'] {
     return this.transaction.lease
   }
@@ -270,6 +282,7 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
     if (isOpen || !this.#mayHaveChangedCatalog) return
     this.#mayHaveChangedCatalog = false
     this.#statements.classifier.invalidate()
+    this.#statements.stateReader.invalidate()
   }
 
   /** Whether the text may commit, for commit wait. `undefined`: the classification decides, and more statements wait than must. */

@@ -159,7 +159,9 @@ export class PooledLease implements Lease {
     this.isReset = this.connection.getTransactionStatus?.() === 'I' && noteReset(this.connection, rows).length === 0
   }
   lend(pipeline: boolean): void {
-    this.#pipelined = setPipelined(this.connection, pipeline)
+    // A connection with state may pass from one checkout to the next.
+    const before = setPipelined(this.connection, pipeline)
+    this.#pipelined ??= before
   }
   release(discard = false): void {
     // With `discard` the connection must not pipeline again: the driver would finish all pending work before it

@@ -1,0 +1,236 @@
+/**
+ * Follows the state of one checkout, and decides at its release whether that stays with the caller (`left-states.ts`).
+ *
+ * - A checkout that has only left state hands it on. One that has continued such state hands on what has not ended.
+ * - State that a checkout has made and then used is reset.
+ * - A tenant's state never continues where the caller may be the jobs of several tenants. Their calls look just like a script's. If
+ *   checkouts are known to set a tenant in this way and then use it, the state is dropped. Otherwise it counts as lost.
+ * - A reset removes everything. So if a tenant must go, the state that the checkout has continued is lost too. Only a lock can stay,
+ *   on a connection that runs nothing but unlocks from then on.
+ */
+import { ConfigurationError } from '../../../core/support/errors.js'
+import type { SqlStatements } from '../send/statements.js'
+import type { SqlTypes } from '../statement/sql-types.js'
+import type { Caller } from './callers.js'
+import type { Left, LeftConnection, Loss, Repeated } from './left-states.js'
+import { COLLATION, endsWithTransaction, includes, isOfTenant, LOCK, TRANSACTION } from './names.js'
+import { lockCountOf, type StateChange, stateChangeOf } from './state-change.js'
+
+/** Nothing else would end {@link COLLATION}, and a worker that begins with a migration would never read from a replica. */
+const COLLATION_MS = 10_000
+const MAX_REPEATED = 100
+const LOST =
+  'an earlier statement has left a role, a setting, a lock or a transaction on a connection that was released and has been reset since, ' +
+  'so this statement would run without it. Send statements that belong together on one checked-out connection'
+
+/** What a checkout has at its release. */
+export interface Released {
+  readonly connection: LeftConnection | undefined
+  /** Whether the application or an error has ended the connection. A plain pool loses the state then, too. */
+  readonly isEnded: boolean
+  /** Statements that were answered, and are held back for the next transaction. */
+  readonly unsent: readonly string[]
+}
+
+export class CheckoutState<T extends SqlTypes> {
+  readonly #statements: SqlStatements<T>
+  readonly #caller: Caller | undefined
+  readonly #earlier: Left | undefined
+  /** What the checkout has not taken over yet from the earlier one. */
+  #pending: 'all' | 'repeated' | undefined
+  #loss: Loss | undefined
+  /** All state that the checkout has, and the part that it has made itself. Most checkouts need neither. */
+  #names: Map<string, number> | undefined
+  #own: Set<string> | undefined
+  #repeated: readonly Repeated[] | undefined
+  #isUsed = false
+
+  /** Like a plain pool, this chooses the connection at the checkout, so a client that is out already gets no later state. */
+  constructor(statements: SqlStatements<T>, caller: Caller | undefined, isForUnlock: boolean) {
+    this.#statements = statements
+    this.#caller = caller
+    if (caller === undefined || !statements.left.isInUse) return
+
+    this.#earlier = statements.left.take(caller, isForUnlock)
+    this.#pending = this.#earlier && 'all'
+    this.#loss = statements.left.lossOf(caller)
+    this.#names = this.#earlier && new Map(this.#earlier.names)
+    this.#repeated = this.#earlier?.repeated
+  }
+
+  /** Whether nothing that the checkout does can stay with its caller any more. */
+  get isSettled(): boolean {
+    return this.#caller === undefined || (this.#isUsed && this.#earlier === undefined)
+  }
+
+  /** Returns the earlier checkout's connection, once. */
+  takeConnection(): LeftConnection | undefined {
+    if (this.#pending !== 'all') return undefined
+
+    this.#pending = 'repeated'
+    return this.#earlier?.connection
+  }
+
+  /** Returns the statements that must run before the checkout's first one, once. */
+  takeRepeated(): readonly Repeated[] | undefined {
+    if (this.#pending === undefined) return undefined
+
+    this.#pending = undefined
+    return this.#earlier?.repeated.length ? this.#earlier.repeated : undefined
+  }
+
+  /** Call it before each statement, and pass a result to {@link after}. Throws if the statement would lack lost state. */
+  before(text: string | undefined, values: unknown, inTransaction: boolean): StateChange | undefined {
+    const isContinued = this.#earlier !== undefined
+    const change = stateChangeOf(this.#statements, text, values, isContinued)
+    if (this.#loss !== undefined) this.#refuseIfLost(this.#loss, change)
+
+    // A lookup is not worth a query in each transaction that begins with a call.
+    const mayBeOnly = change.isOnly || (change.unknown.length > 0 && (isContinued || !inTransaction))
+    if (!mayBeOnly) this.noteUse(change.makes)
+    return this.isSettled ? undefined : change
+  }
+
+  /** Whether the statement must run on the connection that only holds the caller's lock. */
+  unlocksElsewhere({ isOnly, makes, ends }: StateChange): boolean {
+    const isUnlock = isOnly && makes.length === 0 && ends.some(end => includes(end, LOCK))
+    return isUnlock && !this.#names?.has(LOCK) && this.#statements.left.hasLockApart(this.#caller!)
+  }
+
+  /** Call it when the statement has succeeded. Returns a promise if its routines must be looked up first. */
+  after(sent: Repeated, change: StateChange, result: T['result'], lease: T['lease'] | undefined): Promise<void> | undefined {
+    if (change.unknown.length === 0 || lease === undefined) return void this.#apply(sent, change, result)
+
+    const lookingUp = this.#statements.stateReader.lookUp(sent.text, lease)
+    return lookingUp.then(() => this.#apply(sent, stateChangeOf(this.#statements, sent.text, sent.values, true), result))
+  }
+
+  /** Call it for a statement that has failed, too. `makes`: what the statement may leave beside its work. */
+  noteUse(makes: readonly string[] = []): void {
+    this.#noteOwn(makes)
+    if (!this.#isUsed && this.#own !== undefined) this.#statements.left.noteUsed(this.#own)
+    this.#isUsed = true
+  }
+
+  /** Call it when the application has reset the connection itself. */
+  clear(): void {
+    this.#names = this.#own = this.#repeated = this.#pending = undefined
+  }
+
+  /** Returns what stays with the caller. `undefined`: nothing, so the connection must be reset. */
+  release(released: Released): { readonly caller: Caller; readonly state: Left } | undefined {
+    const caller = this.#caller
+    const state = caller && this.#stateAt(caller, released)
+    return state && { caller, state }
+  }
+
+  #stateAt(caller: Caller, { connection, isEnded, unsent }: Released): Left | undefined {
+    const [earlier, names] = [this.#earlier, this.#names]
+    if (this.#pending === 'all') return earlier
+    if (names === undefined || isEnded || (earlier?.connection ?? connection) !== connection) return undefined
+
+    const onPrimary = connection?.onPrimary ? connection : undefined
+    if (this.#pending === 'repeated') return earlier && { ...earlier, connection: onPrimary }
+
+    const own = this.#forgetEnded(names, connection?.inTransaction === true || unsent.length > 0)
+    if (names.size === 0) return undefined
+    if (this.#mustReset(caller, own, connection)) return this.#afterReset(caller, names, own, connection)
+
+    const now = this.#statements.executor.clock.now()
+    const madeAt = earlier === undefined || own.length > 0 ? now : earlier.madeAt
+    if (names.size === 1 && names.has(COLLATION) && now - madeAt > COLLATION_MS) return undefined
+
+    const repeated = onPrimary ? unsent.map(text => ({ text, values: undefined })) : (this.#repeated ?? [])
+    const isFor = own.some(isOfTenant) ? 'session' : (earlier?.isFor ?? 'all')
+    return { names, connection: onPrimary, repeated, madeAt, wasUsed: this.#isUsed || earlier?.wasUsed === true, isFor }
+  }
+
+  #noteOwn(makes: readonly string[]): void {
+    if (makes.length > 0) this.#own = new Set([...(this.#own ?? []), ...makes])
+  }
+
+  #refuseIfLost(loss: Loss, change: StateChange): void {
+    for (const name of loss) {
+      if (change.ends.some(end => includes(end, name)) || (change.rollsBack && endsWithTransaction(name))) loss.delete(name)
+    }
+    if (change.isOnly || change.rollsBack) return
+
+    const lacks = loss.values().some(name => !this.#names?.has(name) && !change.makes.includes(name))
+    const isExpected = this.#caller?.continues !== 'all' && this.#statements.left.isTenantSetup(loss)
+    this.#loss = undefined
+    loss.clear()
+    if (!lacks || isExpected) return
+
+    const error = new ConfigurationError(LOST)
+    this.#statements.executor.log.once('lost-state', `a statement was refused: ${LOST}`, error)
+    throw error
+  }
+
+  #apply(sent: Repeated, change: StateChange, result: T['result']): void {
+    this.#names ??= new Map()
+    const names = this.#names
+    const heldLocks = names.get(LOCK) ?? 0
+    for (const name of names.keys()) if (change.ends.some(end => end !== LOCK && includes(end, name))) names.delete(name)
+
+    const rows = () => this.#statements.rowsOf(result)
+    const taken = lockCountOf(change.makes, rows)
+    const locks = (names.has(LOCK) ? heldLocks : 0) + taken - lockCountOf(change.ends, rows)
+    const makes = change.makes.filter(name => name !== LOCK || taken > 0)
+    for (const name of makes) names.set(name, 1)
+    this.#noteOwn(makes)
+    if (locks > 0) names.set(LOCK, locks)
+    else names.delete(LOCK)
+
+    if (change.isOnly) this.#repeated = [...(this.#repeated ?? []), sent].slice(-MAX_REPEATED)
+    else this.noteUse()
+  }
+
+  /** Removes from `names` what has ended or has been used by its maker. Returns what the checkout has made, if it may still be there. */
+  #forgetEnded(names: Map<string, number>, inTransaction: boolean): string[] {
+    const lasts = (name: string) => inTransaction || !endsWithTransaction(name)
+    const own = [...(this.#own ?? [])].filter(lasts)
+
+    // Without autocommit, any statement begins a transaction.
+    if (inTransaction && this.#earlier !== undefined) names.set(TRANSACTION, 1)
+    for (const name of names.keys()) {
+      const isStillNeeded = (name === LOCK || name === TRANSACTION) && this.#earlier?.names.has(name)
+      if (!lasts(name) || (this.#isUsed && own.includes(name) && !isStillNeeded)) names.delete(name)
+    }
+    return own
+  }
+
+  #mustReset({ continues }: Caller, own: readonly string[], connection: LeftConnection | undefined): boolean {
+    if (continues === 'nothing') return true
+
+    const hadName = (name: string) => this.#earlier?.names.has(name) === true
+    const isAbandoned = this.#isUsed && own.includes(TRANSACTION) && !hadName(TRANSACTION)
+    // A search path that travels without a connection is the one that connections have anyway.
+    const hasNewTenant = connection !== undefined && own.some(name => isOfTenant(name) && !hadName(name))
+    if (continues === 'except-tenant') return isAbandoned || hasNewTenant
+
+    // The end of the caller's transaction brings the reset.
+    return isAbandoned || (hasNewTenant && this.#isUsed && !(hadName(TRANSACTION) && connection.inTransaction))
+  }
+
+  /** Records what the reset takes from the caller. Returns a lock for which the connection stays after all. */
+  #afterReset(
+    caller: Caller,
+    names: Map<string, number>,
+    own: readonly string[],
+    connection: LeftConnection | undefined,
+  ): Left | undefined {
+    const { left } = this.#statements
+    const earlier = this.#earlier
+    const locks = earlier?.names.has(LOCK) && connection?.inTransaction === false ? names.get(LOCK) : undefined
+    if (locks !== undefined) names.delete(LOCK)
+
+    const groups = Map.groupBy(names.keys(), name => own.includes(name) && !earlier?.names.has(name))
+    for (const group of groups.values()) {
+      if (left.isTenantSetup(group)) left.logUnused()
+      else left.lose(caller, group)
+    }
+
+    if (earlier === undefined || locks === undefined) return undefined
+    return { ...earlier, names: new Map([[LOCK, locks]]), connection, repeated: [], isFor: 'unlocks' }
+  }
+}

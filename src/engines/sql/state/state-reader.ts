@@ -1,0 +1,181 @@
+/**
+ * Names the state that a text leaves or ends, also through the functions and procedures that it calls.
+ *
+ * The classification tells that a statement may leave state, which is enough for a reset. To keep state for its caller, Tidemark
+ * must also know which state it is, and when it has ended. This file finds that out by patterns. What they miss is reset at the
+ * release, like the state of a trigger.
+ *
+ * Most routines that make a setting or a temporary table use it themselves, and their callers expect nothing. So a routine counts as
+ * *only* leaving state if it writes no rows, and runs no query after it has made that state.
+ */
+import type { Clock } from '../../../core/support/clock.js'
+import { RecentMap } from '../../../core/support/recent-map.js'
+import type { SqlTypes } from '../statement/sql-types.js'
+import { type Changes, ending, endsWithTransaction, inSequence, making, NO_CHANGES } from './names.js'
+
+export interface Routine {
+  /** In lower case. */
+  readonly name: string
+  /** `null`: the server does not show it to this user. */
+  readonly body: string | null
+}
+
+/** What differs between the engines. */
+export interface StateSyntax<T extends SqlTypes> {
+  /** A global pattern for comments and strings. */
+  readonly skipped: RegExp
+  /** For one statement in lower case, without comments. Strings are empty unless they are a name, or begin with SET. */
+  changesBy(statement: string, isInRoutine: boolean): Changes
+  /** Whether the text may call a routine that leaves state. `isAnywhere`: also in a statement that has another purpose. */
+  callsRoutine(text: string, classified: T['classified'], isAnywhere: boolean): boolean
+  /** The routines with these names, in every schema. `lease` has just called them. */
+  routinesNamed(names: readonly string[], lease: T['lease']): Promise<readonly Routine[]>
+  /** The settings that only a parser can name, such as those whose name is a parameter. `undefined`: the text was not parsed. */
+  settingsOf?(classified: T['classified'], values: unknown): readonly string[] | undefined
+}
+
+export interface CallChanges extends Changes {
+  /** Whether the text's only purpose is the state that it leaves. */
+  readonly isOnly: boolean
+  /** The routines that have not been looked up, or not recently. */
+  readonly unknown: readonly string[]
+}
+
+interface Step {
+  readonly changes: Changes
+  readonly calls: readonly string[]
+  readonly queries: boolean
+  readonly writes: boolean
+}
+
+interface Summary extends Changes {
+  readonly unused: readonly string[]
+  readonly queries: boolean
+  readonly writes: boolean
+}
+
+/** Another process may replace a routine. DDL of this process takes effect at once. */
+const FRESH_MS = 60_000
+const MAX_ROUTINES = 2_000
+const MAX_DEPTH = 4
+/** Stands for a body that cannot be read, and so may set a tenant. */
+const UNREADABLE: Step = { changes: making('tenant:unknown'), calls: [], queries: true, writes: true }
+
+const KEPT_IN_STRING = /^'(?:[\w.-]*(?='$)|(?:re)?set (?:\w+ )?[\w.]+)/
+const CALL = /(?:"([^"]+)"|`([^`]+)`|\b(\w+))\s*\(|\bcall\s+(?:\w+\.)?(\w+)/g
+const QUERIES = /\b(?:select|from|execute)\b/
+const WRITES = /\b(?:insert|(?<!for )update|delete|merge|truncate|alter|grant|revoke)\b|\breplace\s+into\b/
+const CREATES =
+  /\b(?:create\s+(?:or\s+replace\s+)?(?:global\s+|local\s+)?temp(?:orary)?\s+\w+|into\s+temp(?:orary)?(?:\s+table)?)\s+(?:if\s+not\s+exists\s+)?([^\s(]+)/
+const DROPS = /\bdrop\s+(?:temporary\s+)?(?:table|view|sequence)\s+(?:if\s+exists\s+)?([^\s,]+(?:\s*,\s*[^\s,]+)*)/
+
+export class StateReader<T extends SqlTypes> {
+  readonly syntax: StateSyntax<T>
+  readonly #clock: Clock
+  /** A name may have several bodies, or none. */
+  readonly #routines = new RecentMap<string, { readonly bodies: readonly (readonly Step[])[]; freshUntil: number }>(MAX_ROUTINES)
+
+  constructor(syntax: StateSyntax<T>, clock: Clock) {
+    this.syntax = syntax
+    this.#clock = clock
+  }
+
+  /** What the text does by itself. */
+  changesBy(text: string): Changes {
+    return this.#stepsOf(text, false).reduce((all, { changes }) => inSequence(all, changes), NO_CHANGES)
+  }
+
+  /** What the text does together with the routines that it calls, as far as those are known. */
+  changesByCalls(text: string): CallChanges {
+    const unknown = new Set<string>()
+    const { makes, ends, unused, writes } = this.#summaryOf(this.#stepsOf(text, true), [], unknown)
+    // The patterns cannot tell whether a dropped table is a temporary one.
+    const onlyEnds = makes.length === 0 && ends.length > 0 && !ends.some(name => name.startsWith('temporary:'))
+    const lasting = unused.filter(name => makes.includes(name) && !endsWithTransaction(name))
+    return {
+      makes,
+      ends,
+      isOnly: !writes && (lasting.length > 0 || onlyEnds),
+      unknown: [...unknown],
+    }
+  }
+
+  /** As {@link changesByCalls}, once the routines have been looked up. Never rejects. */
+  async lookUp(text: string, lease: T['lease']): Promise<CallChanges> {
+    let changes = this.changesByCalls(text)
+    for (let depth = 0; depth < MAX_DEPTH && changes.unknown.length > 0; depth++) {
+      await this.#load(changes.unknown, lease)
+      changes = this.changesByCalls(text)
+    }
+    return changes
+  }
+
+  /** Call it after DDL. */
+  invalidate(): void {
+    for (const [, known] of this.#routines.entries()) known.freshUntil = 0
+  }
+
+  async #load(names: readonly string[], lease: T['lease']): Promise<void> {
+    const freshUntil = this.#clock.now() + FRESH_MS
+    const unreadable = names.map(name => ({ name, body: null }))
+    const routines = await this.syntax.routinesNamed(names, lease).catch(() => unreadable)
+
+    for (const name of names) {
+      const own = routines.filter(routine => routine.name === name)
+      this.#routines.set(name, {
+        bodies: own.map(({ body }) => (body === null ? [UNREADABLE] : this.#stepsOf(body, true))),
+        freshUntil,
+      })
+    }
+  }
+
+  #stepsOf(sql: string, isInRoutine: boolean): Step[] {
+    const shorten = (skipped: string) => (skipped[0] === "'" ? `${KEPT_IN_STRING.exec(skipped)?.[0] ?? "'"}'` : ' ')
+    const statements = sql.toLowerCase().replace(this.syntax.skipped, shorten).split(';')
+
+    return statements.map(statement => {
+      const calls = isInRoutine ? [...statement.matchAll(CALL)].flatMap(([, ...names]) => names.filter(Boolean)) : []
+      const changes = inSequence(this.syntax.changesBy(statement.trim(), isInRoutine), temporaryChangesBy(statement))
+      return { changes, calls, queries: QUERIES.test(statement), writes: WRITES.test(statement) }
+    })
+  }
+
+  /** `callers`: the routines through which these steps were reached. */
+  #summaryOf(steps: readonly Step[], callers: readonly string[], unknown: Set<string>): Summary {
+    const used = new Set<string>()
+    let changes = NO_CHANGES
+    let [queries, writes] = [false, false]
+
+    for (const step of steps) {
+      const called = step.calls.flatMap(name => this.#summariesOf(name, callers, unknown))
+      const parts = [...called, { ...step, ...step.changes, unused: step.changes.makes }]
+      const makesNothing = parts.every(part => part.unused.length === 0)
+      const isQuery = makesNothing && parts.some(part => part.queries)
+
+      if (isQuery) for (const name of changes.makes) used.add(name)
+      for (const part of parts) for (const name of part.makes) if (!part.unused.includes(name)) used.add(name)
+      changes = parts.reduce(inSequence, changes)
+      queries ||= isQuery
+      writes ||= parts.some(part => part.writes)
+    }
+
+    return { ...changes, unused: changes.makes.filter(name => !used.has(name)), queries, writes }
+  }
+
+  #summariesOf(name: string, callers: readonly string[], unknown: Set<string>): Summary[] {
+    if (callers.includes(name) || callers.length === MAX_DEPTH) return []
+
+    const known = this.#routines.get(name)
+    if (known === undefined || known.freshUntil <= this.#clock.now()) unknown.add(name)
+    return (known?.bodies ?? []).map(steps => this.#summaryOf(steps, [...callers, name], unknown))
+  }
+}
+
+function temporaryChangesBy(statement: string): Changes {
+  const nameOf = (table: string) => `temporary:${table.replace(/^.*\.|["`\s]/g, '')}`
+  const created = CREATES.exec(statement)?.[1]
+  if (created !== undefined) return /\bon\s+commit\s+drop\b/.test(statement) ? NO_CHANGES : making(nameOf(created))
+
+  const dropped = DROPS.exec(statement)?.[1]
+  return dropped === undefined ? NO_CHANGES : ending(...dropped.split(',').map(nameOf))
+}
