@@ -5,7 +5,7 @@ import express from 'express'
 import { readYourWrites } from 'tidemark/express'
 import { type TidemarkConfig, tidemark } from 'tidemark/postgres'
 import { Notifier } from './notifier.js'
-import { albumRoutes, notFoundPage, notReadyPage, sharingRoutes } from './routes.js'
+import { albumRoutes, checkCaption, errorPage, notFoundPage, notReadyPage, sharingRoutes } from './routes.js'
 import { identifyVisitor, visitorOf } from './visitor.js'
 
 export async function createApp(config: TidemarkConfig, replicaUrl: string, port = 0) {
@@ -14,11 +14,11 @@ export async function createApp(config: TidemarkConfig, replicaUrl: string, port
 
   const app = express()
   app.use(express.static(join(import.meta.dirname, 'public')))
-  app.use(express.urlencoded())
+  app.use(express.urlencoded(), checkCaption)
   app.use(identifyVisitor)
   app.use(readYourWrites(db, { user: visitorOf }))
   app.use(albumRoutes(db), sharingRoutes(db, notifier))
-  app.use(notFoundPage, notReadyPage)
+  app.use(notFoundPage, notReadyPage, errorPage)
 
   const server = app.listen(port, '127.0.0.1')
   await once(server, 'listening')

@@ -38,6 +38,14 @@ export function notFound(): string {
   return page('Not found', 'There is no such page. Another visitor’s new photo takes a few seconds to appear.', '')
 }
 
+export function badRequest(why: string): string {
+  return page('Bad request', why, '')
+}
+
+export function failed(): string {
+  return page('Something went wrong', 'The app’s terminal has the error.', '')
+}
+
 function page(title: string, hint: string, body: string): string {
   const albums = ALBUMS.map(name => `<a href="/albums/${name}">${titleOf(name)}</a>`).join('')
   return `<!doctype html>

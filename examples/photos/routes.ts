@@ -92,6 +92,22 @@ export const notReadyPage: ErrorRequestHandler = (error, _req, res, next) => {
   res.status(503).set({ 'Retry-After': seconds, Refresh: seconds }).send(pages.notReady())
 }
 
+/** Express's own page would show the stack, and Drizzle's errors contain the SQL. */
+export const errorPage: ErrorRequestHandler = (error, _req, res, next) => {
+  if (res.headersSent) return next(error)
+  if (error.status >= 400 && error.status < 500)
+    return void res.status(error.status).send(pages.badRequest('The address or the form is malformed.'))
+
+  console.error(error)
+  res.status(500).send(pages.failed())
+}
+
+/** PostgreSQL cannot store a null character. */
+export const checkCaption: RequestHandler = (req, res, next) => {
+  if (!String(req.body?.caption).includes('\0')) return next()
+  res.status(400).send(pages.badRequest('A caption cannot contain a null character. Nothing was saved.'))
+}
+
 /** An unknown album or a malformed id ends in a 404. */
 function checkedRouter(): Router {
   return Router()

@@ -94,6 +94,11 @@ describe.skipIf(chromiumMissing)('the photo app', () => {
     await sharing
 
     expect(await page.getByRole('listitem').innerText()).toBe(`Shared with you: ${caption}`)
+
+    await page.goBack()
+    await page.getByRole('button', { name: 'Share' }).click()
+    await page.waitForURL(/notifications$/)
+    expect(await page.getByRole('listitem').count()).toBe(1)
   })
 
   test("another visitor does not get it from its author's cache", async () => {
@@ -128,6 +133,17 @@ describe.skipIf(chromiumMissing)('the photo app', () => {
     expect((await open(path)).status()).toBe(404)
     expect(await shownText()).toContain('Not found')
     expect(await page.getByRole('link', { name: 'Feed' }).count()).toBe(1)
+  })
+
+  test('a malformed address or caption gets a page without a stack or SQL', async () => {
+    const withNull = { form: { caption: 'a\0b' } }
+    for (const response of [
+      await page.request.get(`${app.url}/albums/100%`),
+      await page.request.post(`${app.url}/albums/dunes`, withNull),
+    ]) {
+      expect(response.status()).toBe(400)
+      expect(await response.text()).toContain('<h1>Bad request</h1>')
+    }
   })
 
   test('a photo that does not exist cannot be shared', async () => {
