@@ -8,6 +8,8 @@ import { POLICY_NAMES, type PolicyName } from '../../src/cli/demo/scoreboard.js'
 import { engineOption } from '../../src/cli/engine-option.js'
 import type { Cluster } from '../../src/testing/index.js'
 import type { ToolEngine } from '../../src/verify/engines/tool-engine.js'
+import { chromiumMissing, launch } from '../dashboard/served-dashboard.js'
+import { PATIENCE_MS } from '../support/patience.js'
 
 const signal = new AbortController().signal
 const clusters: Cluster[] = []
@@ -107,7 +109,7 @@ test('a killed replica serves nothing, and has every photo after its restart', a
   await expect.poll(() => visit('any replica').get('/feed')).toMatch(/<b>db-2<\/b>.*One less/s)
 })
 
-// The last test, because it changes the primary.
+// The last tests change the primary.
 test('a post that a failover loses is reported with sessions, and never blamed on lag', async () => {
   const [withSessions, byDefault] = [visit('tidemark'), visit('latest')]
   await withSessions.get('/me')
@@ -126,6 +128,72 @@ test('a post that a failover loses is reported with sessions, and never blamed o
   expect(await withSessions.get('/me')).toContain(report)
   expect(await withSessions.get('/me')).toContain(report)
   expect((await state()).scores[2]).toMatchObject({ violations: 0, lostWritesReported: 1 })
-  await expect.poll(() => byDefault.get('/me').catch(String)).toContain('The failover may have lost it')
+  await expect.poll(() => byDefault.get('/me').catch(String)).toContain('Your photo was lost in the failover')
   expect(await state()).toMatchObject({ primary: 'db-2', paused: [] })
+})
+
+test.skipIf(chromiumMissing)(
+  'the page names every lost photo in each mode without a reload, and counts no missed read',
+  async () => {
+    await expect.poll(async () => (await state()).isFailingOver).toBe(false)
+    await control('/replica', { node: 'db-3', action: 'restart' })
+    await using browser = await launch()
+    const page = await browser.newPage()
+    page.setDefaultTimeout(PATIENCE_MS)
+    await page.goto(demo.url)
+    await page.getByLabel('Auto-post').uncheck()
+    const modes = ['latest', 'commit wait', 'tidemark']
+    const inSide = (policy: string, part: string) => page.locator(`[data-side="${policy}"] ${part}`)
+
+    async function post(caption: string): Promise<void> {
+      await page.getByLabel('Caption').fill(caption)
+      await page.keyboard.press('Enter')
+      for (const policy of modes) await inSide(policy, '[data-profile] li').getByText(caption).waitFor({ state: 'attached' })
+    }
+
+    await post('Kept')
+    await caughtUp()
+    for (const node of ['db-1', 'db-3']) await control('/replica', { node, action: 'pause' })
+    await control('/settings', { reset: '1' })
+    await post('First')
+    await post('Second')
+    await page.getByRole('button', { name: 'Promote a replica' }).click()
+
+    for (const policy of modes) {
+      await expect
+        .poll(() => inSide(policy, '.tally').textContent())
+        .toContain('lost 2 photos that no replica had: “First” and “Second”')
+      await expect
+        .poll(() => inSide(policy, '[data-profile] .verdict').textContent())
+        .toContain('Your photo was lost in the failover')
+    }
+    await post('Third')
+    for (const policy of modes) {
+      expect(await inSide(policy, '[data-profile] .verdict.lost').textContent()).toContain(
+        'Lost in the failover: “First”, “Second”',
+      )
+      expect(await inSide(policy, '[data-count=violations]').getAttribute('data-verdict')).toBe('none')
+    }
+    expect((await state()).scores.slice(2).map(({ violations }) => violations)).toEqual([0, 0, 0])
+  },
+)
+
+test('both clusters promote the same server, even if another one is ahead in one of them', async () => {
+  await expect.poll(async () => (await state()).isFailingOver).toBe(false)
+  for (const node of ['db-1', 'db-2', 'db-3']) await control('/replica', { node, action: 'resume' })
+  await caughtUp()
+  for (const [index, cluster] of clusters.entries()) {
+    await cluster.pauseReceiver(cluster.replicas[index]!)
+    await cluster.query(cluster.primary, 'create table ahead ()')
+    await expect
+      .poll(() => cluster.query(cluster.replicas[1 - index]!, "select from pg_class where relname = 'ahead'"))
+      .toHaveLength(1)
+  }
+
+  await control('/promote')
+  await expect.poll(async () => (await state()).isFailingOver).toBe(false)
+  const { primary, down, ofCommitWait } = await state()
+  expect([ofCommitWait.primary, down, ofCommitWait.down]).toEqual([primary, [], []])
+  for (const cluster of clusters) for (const node of cluster.replicas) await cluster.resumeReceiver(node)
+  await caughtUp()
 })

@@ -8,6 +8,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { BrowserContextOptions, Page } from 'playwright-core'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { AcknowledgedPosts } from '../../src/cli/demo/acknowledged-posts.js'
 import { Browser, UnavailableError } from '../../src/cli/demo/browser.js'
 import type { DemoState } from '../../src/cli/demo/demo-page.js'
 import { evaluate } from '../../src/cli/demo/once.js'
@@ -546,7 +547,13 @@ describe('a lost write', () => {
       const scoreboard = new Scoreboard(['tidemark'], ['primary'])
       const store: Store = { write: async () => [], read: async () => ({ rows: [], node: 'primary', mayLack }) }
       const handle = (req: IncomingMessage, res: ServerResponse) =>
-        photoRoutes['GET /me']!(req, res, store, { policy: 'tidemark', table: 'photos', scoreboard, primary: () => 'primary' })
+        photoRoutes['GET /me']!(req, res, store, {
+          policy: 'tidemark',
+          table: 'photos',
+          scoreboard,
+          posts: new AcknowledgedPosts(),
+          primary: () => 'primary',
+        })
       const server = createServer(handle).listen(0, '127.0.0.1')
       await once(server, 'listening')
       const { port } = server.address() as AddressInfo

@@ -187,6 +187,15 @@ describe.skipIf(chromiumMissing !== undefined)(`the page in Chromium${title}`, {
     expect(await count('tidemark', 'violations').getAttribute('data-verdict')).toBe('none')
     await expect.poll(() => count('home-region', 'failedRequests').getAttribute('data-verdict')).toBe('bad')
 
+    // Her next photo is there, while the first one is still cut off.
+    await page.getByLabel('Caption').fill('Calm')
+    await page.getByRole('button', { name: 'Post and travel' }).click()
+    await page.locator('[data-policy=tidemark] .tiles').getByText('Calm').waitFor()
+    await page.getByLabel('Singapore', { exact: true }).check()
+    await expect.poll(() => verdict('tidemark').innerText()).toContain('but not all earlier ones. Not here yet: “Storm”')
+    expect(await verdict('tidemark').getAttribute('class')).toBe('verdict lost')
+    expect(await count('tidemark', 'violations').getAttribute('data-verdict')).toBe('none')
+
     await page.getByRole('button', { name: 'Plug in Frankfurt' }).click()
     for (const region of ['us', 'ap']) await feed(region).filter({ hasText: 'Storm' }).waitFor()
   })

@@ -136,9 +136,13 @@ export class Backend {
     return shared.failover.state.blocked ?? ofCommitWait.failover.state.blocked
   }
 
-  /** Resolves when the new primaries take writes. Call it only while {@link blocked} is `null`. */
+  /** Promotes the replica of the same name in both clusters. Resolves when they take writes. Call it only while {@link blocked} is `null`. */
   async promote(onError: (message: string, error: unknown) => void): Promise<void> {
-    await Promise.all(this.#clusters.map(({ failover }) => failover.promote(onError)))
+    const [shared, ofCommitWait] = this.#clusters
+    const candidates = Promise.all([shared.failover.killPrimary(), ofCommitWait.failover.killPrimary()])
+    // If the clusters disagree, commit wait decides, because it alone promises that a replica has the acknowledged writes.
+    const chosen = candidates.then(([ofShared, own]) => own.find(node => ofShared.includes(node)) ?? own[0]!)
+    await Promise.all(this.#clusters.map(({ failover }) => failover.promote(chosen, onError)))
   }
 
   get isFailingOver(): boolean {
@@ -183,7 +187,8 @@ export class Backend {
 }
 
 function sessionsConfig(preset: PresetName): Partial<ToolConfig> {
-  const config = { name: 'sessions', guarantee: 'read-your-writes', preset } as const
+  // Each preset is a database of its own, whose counts start at zero. Its dashboard shows this name.
+  const config = { name: `sessions (${preset})`, guarantee: 'read-your-writes', preset } as const
   // A post that misses its quorum is committed anyway. The preset would throw, but the page needs the new row to show it.
   return preset === 'quorum' ? { ...config, writePolicy: quorum('majority', { onTimeout: 'return' }) } : config
 }

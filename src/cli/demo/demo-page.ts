@@ -95,6 +95,7 @@ function side(policy: PolicyName, title: string, promise: string, isShown: boole
   <p class="tally">
     ${largeCount('violations', html`of <span data-value="ownReads">0</span> reads missed the author’s own photo`)}
     <span class="incidents">${largeCount('failedRequests', 'failed')}${largeCount('lostWritesReported', 'reported as possibly lost')}</span>
+    <output class="verdict lost" data-value="lostPhotos" hidden></output>
   </p>
   <div class="reader"><h3>The author <small>opens her profile right after each post</small></h3><div data-profile></div></div>
   <div class="reader other"><h3>Her second device <small data-value="secondDevice"></small></h3><div data-device></div></div>

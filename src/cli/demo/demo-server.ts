@@ -1,4 +1,5 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
+import { AcknowledgedPosts } from './acknowledged-posts.js'
 import type { Backend } from './backend.js'
 import { dashboardHandler } from './demo-dashboard.js'
 import { type DemoState, demoPage } from './demo-page.js'
@@ -23,6 +24,7 @@ export class DemoServer {
   readonly scoreboard: Scoreboard<PolicyName>
   readonly #backend: Backend
   readonly #web: WebServer
+  readonly #posts = new Map(POLICY_NAMES.map(policy => [policy, new AcknowledgedPosts()]))
 
   /** Rejects if the port is in use or not allowed. */
   static async listen(backend: Backend, { host, port, onError }: ListenOptions): Promise<DemoServer> {
@@ -74,6 +76,7 @@ export class DemoServer {
       table: tableOf(policy.name),
       scoreboard: this.scoreboard,
       primary,
+      posts: this.#posts.get(policy.name)!,
       lastProfiles: new LastProfiles(),
       explain: route => explainRead(policy.name, route, primary()),
     }
@@ -122,8 +125,19 @@ export class DemoServer {
   async #promote(res: ServerResponse): Promise<void> {
     const { blocked } = this.#backend
     if (blocked !== null) return sendText(res, 409, blocked)
-    await this.#backend.promote((message, error) => this.#web.logError(message, error))
+    const promoting = this.#backend.promote((message, error) => this.#web.logError(message, error))
+    const auditing = promoting.then(() => Promise.all(POLICY_NAMES.map(policy => this.#countLostPhotos(policy))))
+    for (const posts of this.#posts.values()) posts.audited = auditing.catch(() => {})
+    await auditing
     this.#web.sendState(res)
+  }
+
+  async #countLostPhotos(policy: PolicyName): Promise<void> {
+    const lost = await this.#posts.get(policy)!.findLost(fromId => this.#backend.clusterOf(policy).photosOf(policy, fromId))
+    this.scoreboard.lost(
+      policy,
+      lost.map(({ caption }) => caption),
+    )
   }
 }
 

@@ -2,7 +2,7 @@
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cluster } from '../../testing/index.js'
-import { mostAdvancedReplica } from '../../verify/most-advanced-replica.js'
+import { receivedByReplicas } from '../../verify/most-advanced-replica.js'
 import { serverName } from './server-name.js'
 
 /**
@@ -17,6 +17,13 @@ export interface FailoverState {
   readonly blocked: string | null
   /** The last promotion in one sentence. `null` before the first one. */
   readonly story: string | null
+}
+
+interface Promotion {
+  /** One sentence for the demo's page. */
+  readonly story: string
+  /** The replicas that need a new copy. */
+  readonly stopped: readonly string[]
 }
 
 export class Failover {
@@ -58,15 +65,31 @@ export class Failover {
   }
 
   /**
-   * Kills the primary and promotes a replica. Resolves when the new primary takes writes. The old primary comes back as a
-   * standby after that. Call it only while `state.blocked` is `null`.
+   * Begins a failover, which {@link promote} must end. Resolves to the replicas that have received the most of the log. Call it only
+   * while `state.blocked` is `null`.
    */
-  async promote(onError: (message: string, error: unknown) => void): Promise<void> {
+  async killPrimary(): Promise<string[]> {
     const old = this.#cluster.primary
-    const promoting = this.#failOver(old)
+    this.#step = 'promoting'
+    this.#story = `“${serverName(this.#cluster, old)}” was killed. There is no primary until a replica is promoted.`
+
+    // An earlier promotion may have failed after it killed the primary.
+    if (this.#cluster.isRunning(old)) await this.#cluster.kill(old)
+    await sleep(NOTICED_AFTER_MS)
+    const all = await receivedByReplicas(this.#cluster)
+    return all.filter(one => all.every(other => other.received <= one.received)).map(({ node }) => node)
+  }
+
+  /**
+   * Promotes the `chosen` replica. Call it right after {@link killPrimary}, without waiting for that. Resolves when the new primary
+   * takes writes. The old primary comes back as a standby after that.
+   */
+  async promote(chosen: Promise<string>, onError: (message: string, error: unknown) => void): Promise<void> {
+    const old = this.#cluster.primary
+    const promoting = this.#failOver(old, chosen)
     this.#promoted = promoting.catch(() => {})
     this.#ended = promoting.then(
-      story => this.#bringBack(old, story, onError),
+      promotion => this.#bringBack(old, promotion, onError),
       () => {},
     )
     await promoting
@@ -79,21 +102,17 @@ export class Failover {
     return 'No replica is left to promote, and the primary serves all reads. Restart a replica first.'
   }
 
-  /** Kills the primary and promotes a replica. Returns a sentence about this failover, for the demo's page. */
-  async #failOver(old: string): Promise<string> {
+  async #failOver(old: string, chosen: Promise<string>): Promise<Promotion> {
     const oldName = serverName(this.#cluster, old)
-    this.#step = 'promoting'
-    this.#story = `“${oldName}” was killed. There is no primary until a replica is promoted.`
     const startedAt = performance.now()
     try {
-      // An earlier promotion may have failed after it killed the primary.
-      if (this.#cluster.isRunning(old)) await this.#cluster.kill(old)
-      await sleep(NOTICED_AFTER_MS)
-      const next = await mostAdvancedReplica(this.#cluster)
+      const next = await chosen
+      const stopped = await this.#stopAheadOf(next)
       await this.#cluster.promote(next)
       this.#promotions++
       const seconds = ((performance.now() - startedAt) / 1_000).toFixed(1)
-      return `“${oldName}” was killed and “${serverName(this.#cluster, next)}” promoted: no primary for ${seconds} s.`
+      const story = `“${oldName}” was killed and “${serverName(this.#cluster, next)}” promoted: no primary for ${seconds} s.`
+      return { story, stopped }
     } catch (error) {
       this.#step = 'none'
       this.#story = `“${oldName}” was killed, but no replica could be promoted. The demo’s terminal has the error. Try again.`
@@ -101,13 +120,28 @@ export class Failover {
     }
   }
 
-  async #bringBack(old: string, story: string, onError: (message: string, error: unknown) => void): Promise<void> {
+  /** A replica that has more of the log than the new primary could not follow it. Returns those that it has stopped. */
+  async #stopAheadOf(next: string): Promise<string[]> {
+    const all = await receivedByReplicas(this.#cluster)
+    const { received } = all.find(({ node }) => node === next)!
+    const ahead = all.filter(each => each.received > received).map(({ node }) => node)
+    await Promise.all(ahead.map(node => this.#cluster.kill(node)))
+    return ahead
+  }
+
+  async #bringBack(
+    old: string,
+    { story, stopped }: Promotion,
+    onError: (message: string, error: unknown) => void,
+  ): Promise<void> {
     const oldName = serverName(this.#cluster, old)
     try {
       this.#step = 'rejoining'
       this.#story = story
-      await this.#cluster.rejoin(old)
-      await this.#onStandby(old)
+      for (const node of [...stopped, old]) {
+        await this.#cluster.rejoin(node)
+        await this.#onStandby(node)
+      }
       this.#story = `${story} “${oldName}” is back as a standby.`
     } catch (error) {
       this.#story = `${story} “${oldName}” could not be brought back, so there is one replica fewer.`

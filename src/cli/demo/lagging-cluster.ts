@@ -3,6 +3,7 @@ import type { Cluster } from '../../testing/index.js'
 import type { ToolEngine, VerifiedNode } from '../../verify/engines/tool-engine.js'
 import { demoEngine } from './demo-engine.js'
 import { Failover } from './failover.js'
+import type { PhotoRow } from './pages.js'
 import { tableOf } from './policies.js'
 import { POLICY_NAMES } from './scoreboard.js'
 import { serverName } from './server-name.js'
@@ -79,6 +80,11 @@ export class LaggingCluster {
   /** The replicas' lag, as requested last. */
   get lagMs(): number {
     return this.#lagMs
+  }
+
+  /** A policy's photos on the primary, from this id on. */
+  photosOf(policy: string, fromId: number): Promise<PhotoRow[]> {
+    return this.#cluster.query(this.#cluster.primary, `select id, author, caption from ${tableOf(policy)} where id >= ${fromId}`)
   }
 
   /** Makes the replicas lag by `ms`. If several calls overlap, the last one wins. */

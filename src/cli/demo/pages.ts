@@ -12,10 +12,30 @@ export interface Photo {
   readonly caption: string
 }
 
-/** What the page tells an author whose newest photo is missing from a page, if Tidemark has reported it. */
+export interface PhotoRow extends Photo {
+  readonly id: number
+  readonly author: string
+}
+
+export interface MissingPhoto extends Photo {
+  /** Whether Tidemark has reported that the reader may lack a write. */
+  readonly isReported: boolean
+  /** Whether the read is to blame: the photo is neither lost nor reported. */
+  readonly isMissed: boolean
+}
+
+/** The reader's own photos that a page lacks. */
+export interface Missing {
+  readonly newest: MissingPhoto | undefined
+  readonly earlier: readonly MissingPhoto[]
+}
+
+/** What the page tells an author of a missing photo that is lost, or that Tidemark has reported. */
 export interface LossTexts {
   /** Above the photos. */
   readonly verdict: string
+  /** Before the captions of earlier photos. */
+  readonly earlier: string
   /** On the photo's tile. */
   readonly tile: string
 }
@@ -23,10 +43,7 @@ export interface LossTexts {
 /** The result of one read, as the page shows it. */
 export interface Shown {
   readonly photos: readonly Photo[]
-  /** The reader's own newest photo, if the read missed it. */
-  readonly missing: Photo | undefined
-  /** Whether Tidemark reported that the author's missing photo may be lost. */
-  readonly lost: boolean
+  readonly missing: Missing
   readonly lossTexts: LossTexts
   /** A sentence for a missing photo that Tidemark has not reported. */
   readonly whyMissing: string
@@ -70,7 +87,7 @@ function explanation({ why, token }: Shown): Html {
 
 export function feedPage(shown: Shown): Html {
   const verdict =
-    shown.missing === undefined ? html`<p class="verdict">The feed, as ${servedBy(shown)}</p>` : profileVerdict(shown)
+    shown.missing.newest === undefined ? html`<p class="verdict">The feed, as ${servedBy(shown)}</p>` : profileVerdict(shown)
   return page('Feed', html`<main data-panel>${verdict}${tiles(shown)}</main>`)
 }
 
@@ -79,14 +96,26 @@ function profileVerdict(shown: Shown): Html {
     const { headline, detail } = shown.notice
     return html`<p class="verdict notice" role="status"><strong>${headline}:</strong> ${detail}. This page was ${servedBy(shown)}</p>`
   }
-  if (shown.lost) {
-    return html`<p class="verdict lost" role="status"><strong>${shown.lossTexts.verdict}</strong>, and Tidemark reported it.</p>`
-  }
-  if (shown.missing !== undefined) {
+
+  const { newest, earlier } = shown.missing
+  if (newest?.isMissed) {
     return html`<p class="verdict bad" role="status"><strong>Your photo is missing!</strong> ${shown.whyMissing}</p>`
   }
+  if (newest !== undefined) {
+    const report = newest.isReported ? ', and Tidemark reported it' : ''
+    return html`<p class="verdict lost" role="status"><strong>${shown.lossTexts.verdict}</strong>${report}.</p>`
+  }
+  if (earlier.length > 0) return earlierVerdict(shown)
   if (!shown.hasPosted) return html`<p class="verdict">Your profile, as ${servedBy(shown)}</p>`
   return html`<p class="verdict good" role="status"><strong>Your photo is here</strong>, ${servedBy(shown)}</p>`
+}
+
+/** For a page that has the author's newest photo, but lacks earlier ones. */
+function earlierVerdict({ missing: { earlier }, lossTexts }: Shown): Html {
+  const missed = earlier.filter(({ isMissed }) => isMissed)
+  const [style, label, photos] = missed.length > 0 ? ['bad', 'Missing', missed] : ['lost', lossTexts.earlier, earlier]
+  const captions = photos.map(({ caption }) => `“${caption}”`).join(', ')
+  return html`<p class="verdict ${style}" role="status"><strong>Your photo is here, but not all earlier ones.</strong> ${label}: ${captions}.</p>`
 }
 
 /** The page for a request that was refused, or that the cluster could not serve. */
@@ -103,8 +132,8 @@ function servedBy({ node, onPrimary, elapsedMs }: Shown): Html {
   return html`served by <b>${node}</b>${role} in ${duration(elapsedMs)}.`
 }
 
-function tiles({ photos, missing, lost, lossTexts }: Shown): Html {
-  return html`<ul class="tiles">${missing === undefined ? [] : [missingTile(missing, lost ? lossTexts.tile : 'your photo is missing!')]}${photos.map(
+function tiles({ photos, missing: { newest }, lossTexts }: Shown): Html {
+  return html`<ul class="tiles">${newest === undefined ? [] : [missingTile(newest, newest.isMissed ? 'your photo is missing!' : lossTexts.tile)]}${photos.map(
     ({ caption }) => html`<li>${photoPicture(caption)}<span>${caption}</span></li>`,
   )}</ul>`
 }

@@ -3,25 +3,24 @@
  * code is the same under each policy (the rule that decides which server answers a read).
  */
 import type { IncomingMessage, ServerResponse } from 'node:http'
+import type { AcknowledgedPosts } from './acknowledged-posts.js'
 import type { Html } from './html.js'
 import type { LastProfiles } from './last-profiles.js'
+import { findMissing, isMissing, PAGE_SIZE } from './missing-photos.js'
 import { type NoticeName, noticeOf, withNotice } from './notices.js'
 import { outageOf } from './outage.js'
-import { failurePage, feedPage, type LossTexts, type Photo, profilePage, type Shown } from './pages.js'
+import { failurePage, feedPage, type LossTexts, type PhotoRow, profilePage, type Shown } from './pages.js'
 import type { ReadRoute, ServedRows, Store } from './policies.js'
 import { readForm, redirect, sendHtml, sendUnavailable } from './respond.js'
 import type { Scoreboard } from './scoreboard.js'
-import { authorOf, isSecondDevice, type LastPost, MAX_CAPTION_LENGTH, rememberPost, visitorOf } from './visitor.js'
+import { authorOf, isSecondDevice, MAX_CAPTION_LENGTH, rememberPost, visitorOf } from './visitor.js'
 
-/** Photos on a page. */
-const PAGE_SIZE = 12
 /** The key of an author's profile in her session cache. */
 const PROFILE_KEY = 'profile'
-const LOST_IN_FAILOVER: LossTexts = { verdict: 'Your photo was lost in the failover', tile: 'possibly lost' }
-
-export interface PhotoRow extends Photo {
-  readonly id: number
-  readonly author: string
+const LOST_IN_FAILOVER: LossTexts = {
+  verdict: 'Your photo was lost in the failover',
+  earlier: 'Lost in the failover',
+  tile: 'lost',
 }
 
 export interface PhotoAppContext {
@@ -30,13 +29,14 @@ export interface PhotoAppContext {
   readonly scoreboard: Scoreboard
   /** Returns the primary, which can change during a read. `undefined`: each of several regions has its own. */
   readonly primary: (() => string) | undefined
+  readonly posts: AcknowledgedPosts
   /** The table of photos. */
   readonly table: string
   /** Whether a node is in the reader's region. Default: all are. */
   readonly isLocal?: (node: string) => boolean
   /** The URL of the visitor's own profile. The browser goes there after a post. Default: `me`. */
   readonly profile?: string
-  /** What the page says if an author's newest photo is missing, and Tidemark has reported it. Default: lost in the failover. */
+  /** What the page says of a missing photo that is lost, or that Tidemark has reported. Default: lost in the failover. */
   readonly lossTexts?: LossTexts
   /** Returns the profile's sentence about which server answered, and why. Default: it has none. */
   readonly explain?: (route: ReadRoute) => string
@@ -65,6 +65,7 @@ async function postPhoto(req: IncomingMessage, res: ServerResponse, store: Store
   scoreboard.wrote(policy, performance.now() - startedAt)
 
   const { id } = written[0]!
+  context.posts.add({ id, author, caption })
   cacheProfile(req, { id, author, caption }, store, context)
   rememberPost(res, { primary: context.primary?.() ?? null, id, caption, reportedLost: false })
   redirect(res, withNotice(context.profile ?? 'me', noticeFor(store.unmetWritePolicy?.())))
@@ -79,7 +80,7 @@ function noticeFor(unmetWritePolicy: string | undefined): NoticeName | undefined
 function cacheProfile(req: IncomingMessage, posted: PhotoRow, store: Store, { lastProfiles, primary }: PhotoAppContext) {
   const earlier = lastProfiles?.take(posted.author, primary?.())
   const { lastPost } = visitorOf(req)
-  if (earlier === undefined || (lastPost !== undefined && isMissing(lastPost, posted.author, earlier))) return
+  if (earlier === undefined || (lastPost !== undefined && isMissing({ ...lastPost, author: posted.author }, earlier))) return
 
   // A read that ran during the post may already show the new photo.
   const others = earlier.filter(({ id }) => id !== posted.id)
@@ -124,19 +125,21 @@ async function show(
   page: (shown: Shown) => Html,
 ) {
   const { policy, scoreboard, primary, isLocal = () => true, lossTexts = LOST_IN_FAILOVER } = context
-  const { author, lastPost: own } = visitorOf(req)
+  const visitor = visitorOf(req)
+  const own = visitor.lastPost
   const startedAt = performance.now()
   const answer = await answered(read, 'This read failed', res, context)
   if (answer === undefined) return
 
   const { rows, node, mayLack, token } = answer
   const elapsedMs = performance.now() - startedAt
-  const missing = own !== undefined && isMissing(own, author, rows) ? own : undefined
-  const lost = missing !== undefined && (mayLack || missing.reportedLost)
-  // Tidemark reports a lost write once. So the cookie remembers the report, and later reads do not count as missed.
-  if (lost && !missing.reportedLost) rememberPost(res, { ...missing, reportedLost: true })
+  if (own !== undefined && primary !== undefined && own.primary !== primary()) await context.posts.audited
+  const missing = findMissing(visitor, answer, context.posts)
+  // Tidemark reports a lost write once, so the cookie remembers the report.
+  if (own?.reportedLost === false && missing.newest?.isReported) rememberPost(res, { ...own, reportedLost: true })
+
   const onPrimary = node === primary?.()
-  const missed = missing !== undefined && !lost
+  const missed = [missing.newest, ...missing.earlier].some(photo => photo?.isMissed)
   const hasPosted = own !== undefined
   const served = { node, onPrimary, elapsedMs }
   const reader = { byAuthor: hasPosted, onSecondDevice: isSecondDevice(req) }
@@ -148,12 +151,11 @@ async function show(
     why: context.explain?.(answer),
     whyMissing: explainMiss(req, node, context),
   }
-  sendHtml(res, page({ photos: rows, missing, lost, hasPosted, token, ...texts, ...served }))
+  sendHtml(res, page({ photos: rows, missing, hasPosted, token, ...texts, ...served }))
 }
 
 /** Why `node` may lack the visitor's last photo. */
-function explainMiss(req: IncomingMessage, node: string, { policy, primary }: PhotoAppContext): string {
-  if (primary !== undefined && visitorOf(req).lastPost?.primary !== primary()) return 'The failover may have lost it.'
+function explainMiss(req: IncomingMessage, node: string, { policy }: PhotoAppContext): string {
   if (policy === 'tidemark' && isSecondDevice(req)) return 'This device lacks her token. A token store would share it.'
   return `${node} has not applied it yet.`
 }
@@ -177,14 +179,4 @@ export async function answered<R>(
     sendUnavailable(res, failurePage(what, reason))
     return undefined
   }
-}
-
-/**
- * Whether a page that should show the visitor's last photo lacks it. A full page has no room for a photo that is
- * older than all others on it. A row with the photo's id is no proof that the photo is there: after a failover has
- * lost a photo, another photo may get its id.
- */
-function isMissing({ id, caption }: LastPost, author: string | undefined, rows: readonly PhotoRow[]): boolean {
-  const madeRoom = rows.length === PAGE_SIZE && rows.at(-1)!.id > id
-  return !madeRoom && !rows.some(row => row.id === id && row.author === author && row.caption === caption)
 }

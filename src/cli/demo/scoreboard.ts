@@ -10,9 +10,7 @@ export interface ReadSample {
   readonly elapsedMs: number
   /** Whether the reader has posted under this policy. */
   readonly byAuthor: boolean
-  /**
-   * Whether the read missed the reader's own newest photo. A photo that Tidemark has reported as possibly lost does not count.
-   */
+  /** Whether the read missed one of the reader's own photos. One that is lost, or that Tidemark has reported, does not count. */
   readonly missed: boolean
   /** Whether an author read on her second device. Only some policies promise that it shows her photo, so it is counted apart. */
   readonly onSecondDevice: boolean
@@ -50,10 +48,14 @@ export interface Score<Name extends string = string> {
   readonly primaryReads: number
   /** How often an author was told that a write of theirs may be lost. */
   readonly lostWritesReported: number
+  /** How many acknowledged photos failovers have lost, and the captions of the last few. */
+  readonly lostPhotos: number
+  readonly lostCaptions: readonly string[]
   /** Reads and writes that failed. */
   readonly failedRequests: number
 }
 
+const LOST_CAPTIONS = 12
 const LATENCIES = 4_096
 /** With fewer values, the median may be the first request, which has to open a connection. */
 const MIN_LATENCIES = 3
@@ -82,6 +84,12 @@ export class Scoreboard<Name extends string = string> {
 
   failed(policy: Name): void {
     this.#tallies.get(policy)!.failedRequests++
+  }
+
+  lost(policy: Name, captions: readonly string[]): void {
+    const tally = this.#tallies.get(policy)!
+    tally.lostPhotos += captions.length
+    tally.lostCaptions = [...tally.lostCaptions, ...captions].slice(-LOST_CAPTIONS)
   }
 
   read(policy: Name, sample: ReadSample): void {
@@ -129,6 +137,8 @@ export class Scoreboard<Name extends string = string> {
       writeP50Ms: percentile(sortedWrites, 50),
       primaryReads: tally.primaryReads,
       lostWritesReported: tally.lostWritesReported,
+      lostPhotos: tally.lostPhotos,
+      lostCaptions: tally.lostCaptions,
       failedRequests: tally.failedRequests,
     }
   }
@@ -146,6 +156,8 @@ class Tally {
   secondDeviceReads = 0
   secondDeviceMisses = 0
   lostWritesReported = 0
+  lostPhotos = 0
+  lostCaptions: readonly string[] = []
   failedRequests = 0
   primaryReads = 0
   localReads = 0

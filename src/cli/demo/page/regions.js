@@ -1,6 +1,6 @@
 // The page with the map compares several policies, which decide which server answers a read. Each click of the author sends
 // one request under each policy. The requests of one policy run one after the other.
-import { CAPTIONS, find, repeat, show, showCounts } from './shared.js'
+import { CAPTIONS, find, repeat, setText, show, showCounts, watchState } from './shared.js'
 
 const POLICIES = Array.from(document.querySelectorAll('[data-policy]'), card => card.dataset.policy)
 const CITIES = Object.fromEntries(
@@ -103,9 +103,8 @@ for (const control of ['plug', 'replication']) {
 
 const citiesOf = some => new Intl.ListFormat('en').format(some.map(region => CITIES[region]))
 
-/** A screen reader announces every change, so the same text is not set again. */
 function announce(target, text) {
-  if (target.textContent !== text) target.textContent = text
+  setText(target, text)
   target.hidden = text === ''
 }
 
@@ -166,7 +165,7 @@ function storyOf(cities) {
   return `${cities.join(' and ')} ${are} cut off. People there still post and read. The other regions get these photos when you plug ${they} in.`
 }
 
-new EventSource('/events').addEventListener('message', event => showState(JSON.parse(event.data)))
+watchState(showState)
 
 for (const region of regions) repeat(FEED_EVERY_MS, () => follow(region))
 // The second visit is the first one of a known author.

@@ -3,7 +3,7 @@
 // for another. The feed is fetched without cookies, so the follower counts as somebody who has posted nothing.
 import { drawLog } from './log-line.js'
 import { showServers } from './servers.js'
-import { CAPTIONS, find, repeat, show, showCounts } from './shared.js'
+import { CAPTIONS, find, repeat, setText, show, showCounts, watchState } from './shared.js'
 
 const POST_EVERY_MS = 1300
 const LOOK_AGAIN_AFTER_MS = 1000
@@ -105,7 +105,11 @@ function showLag(ms) {
   lag.setAttribute('aria-valuetext', text)
 }
 
+const promotionsIn = ({ failover, ofCommitWait }) => failover.promotions + ofCommitWait.failover.promotions
+
 function showState(state) {
+  // A failover may have lost photos that are still on the screen.
+  if (lastState !== undefined && promotionsIn(state) > promotionsIn(lastState)) for (const side of sides) lookAgain(side)
   lastState = state
   showChosenMode()
 
@@ -123,6 +127,17 @@ function showState(state) {
 function showMisses(panel, score) {
   const set = showCounts(panel, score)
   set('secondDevice', `missed ${score.secondDeviceMisses} of ${score.secondDeviceReads}`)
+
+  const losses = panel.querySelector('[data-value=lostPhotos]')
+  losses.hidden = score.lostPhotos === 0
+  setText(losses, losses.hidden ? '' : describeLosses(score))
+}
+
+function describeLosses({ lostPhotos, lostCaptions }) {
+  const captions = lostCaptions.map(caption => `“${caption}”`)
+  const others = lostPhotos > captions.length ? [`${lostPhotos - captions.length} earlier`] : []
+  const photos = lostPhotos === 1 ? '1 photo' : `${lostPhotos} photos`
+  return `The failover lost ${photos} that no replica had: ${new Intl.ListFormat('en').format([...captions, ...others])}.`
 }
 
 function showCosts(card, { reads, primaryReads, readsByNode, p50Ms, writeP50Ms }) {
@@ -138,7 +153,7 @@ function showCosts(card, { reads, primaryReads, readsByNode, p50Ms, writeP50Ms }
   for (const part of card.querySelectorAll('[data-node]')) part.style.flexGrow = readsByNode[part.dataset.node] ?? 0
 }
 
-new EventSource('/events').addEventListener('message', event => showState(JSON.parse(event.data)))
+watchState(showState)
 
 repeat(POST_EVERY_MS - LOOK_AGAIN_AFTER_MS, async () => {
   if (!autoPost.checked) return

@@ -1,5 +1,5 @@
 // The buttons that pause, kill and promote replicas.
-import { find } from './shared.js'
+import { find, setText } from './shared.js'
 
 const promote = find('#promote')
 const replicas = document.querySelectorAll('[data-replica]')
@@ -13,11 +13,6 @@ for (const replica of replicas) {
       fetch('/replica', { method: 'POST', body }).catch(() => {})
     })
   }
-}
-
-/** A screen reader announces every change of an `output`, so the same text is not set again. */
-function setText(element, text) {
-  if (element.textContent !== text) element.textContent = text
 }
 
 export function showServers({ nodes, primary, down, paused, failover, isFailingOver }) {

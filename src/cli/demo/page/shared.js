@@ -21,6 +21,23 @@ export const CAPTIONS = [
 
 export const find = selector => document.querySelector(selector)
 
+/** A screen reader announces every change of an `output`, so the same text is not set again. */
+export function setText(element, text) {
+  if (element.textContent !== text) element.textContent = text
+}
+
+/** Calls `onState` with each new state. A browser opens only six connections to a server, so a hidden tab closes its stream. */
+export function watchState(onState) {
+  let stream
+  const follow = () => {
+    stream?.close()
+    stream = document.hidden ? undefined : new EventSource('/events')
+    stream?.addEventListener('message', event => onState(JSON.parse(event.data)))
+  }
+  document.addEventListener('visibilitychange', follow)
+  follow()
+}
+
 /** Shows the main part of a page of the application. Returns whether the request succeeded. */
 export async function show(target, request) {
   try {
@@ -53,8 +70,8 @@ export function showCounts(card, score) {
 }
 
 /** The colour of each large number. "0 missed" is green only if no request has left the author without her photo. */
-function verdictsOf({ violations, ownReads, failedRequests, lostWritesReported }) {
-  const isFlawless = ownReads > 0 && failedRequests === 0 && lostWritesReported === 0
+function verdictsOf({ violations, ownReads, failedRequests, lostWritesReported, lostPhotos }) {
+  const isFlawless = ownReads > 0 && failedRequests === 0 && lostWritesReported === 0 && lostPhotos === 0
   return {
     violations: violations > 0 ? 'bad' : isFlawless ? 'good' : 'none',
     lostWritesReported: lostWritesReported > 0 ? 'warn' : 'none',

@@ -19,8 +19,8 @@ export async function changeCaption(
   if (caption === undefined) return
 
   const { policy, scoreboard, table, profile = 'me' } = context
-  const { lastPost } = visitorOf(req)
-  if (lastPost === undefined) return redirect(res, withNotice(profile, 'no-photo'))
+  const { author, lastPost } = visitorOf(req)
+  if (author === undefined || lastPost === undefined) return redirect(res, withNotice(profile, 'no-photo'))
 
   const sql = `update ${table} set caption = $1 where id = $2 returning id`
   const startedAt = performance.now()
@@ -32,6 +32,7 @@ export async function changeCaption(
   }
 
   scoreboard.wrote(policy, performance.now() - startedAt)
+  context.posts.add({ id: lastPost.id, author, caption })
   rememberPost(res, { ...lastPost, caption })
   redirect(res, profile)
 }

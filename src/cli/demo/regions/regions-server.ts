@@ -1,4 +1,5 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
+import { AcknowledgedPosts } from '../acknowledged-posts.js'
 import { dashboardHandler } from '../demo-dashboard.js'
 import { pageFile } from '../page-file.js'
 import { type PhotoAppContext, photoRoutes, type Route } from '../photo-app.js'
@@ -27,6 +28,7 @@ export class RegionsServer {
   readonly scoreboard: Scoreboard<PolicyName> = new Scoreboard(POLICIES, [])
   readonly #backend: RegionsBackend
   readonly #web: WebServer
+  readonly #posts = new Map(POLICIES.map(policy => [policy, new AcknowledgedPosts()]))
 
   /** Rejects if the port is in use or not allowed. */
   static async listen(backend: RegionsBackend, { host, port, onError }: ListenOptions): Promise<RegionsServer> {
@@ -77,10 +79,11 @@ export class RegionsServer {
       policy,
       scoreboard: this.scoreboard,
       primary: undefined,
+      posts: this.#posts.get(policy)!,
       table: tableOf(policy),
       isLocal: node => node.startsWith(PLACES[region].city),
       profile: `me?in=${regionNamed(searchParams.get('then')) ?? region}`,
-      lossTexts: { verdict: 'Your photo has not arrived here yet', tile: 'not here yet' },
+      lossTexts: { verdict: 'Your photo has not arrived here yet', earlier: 'Not here yet', tile: 'not here yet' },
     }
 
     const listener = this.#backend.policy(region, policy).listener((...request) => handle(...request, context))
