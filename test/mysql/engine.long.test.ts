@@ -301,6 +301,15 @@ describeEachFlavor('the engine', flavor => {
       expect(namedIn((await opened({ replicas: [withKey(REPLICA)] })).log)).toEqual(lacking)
     })
 
+    if (flavor === 'mysql') {
+      test('is named in the error for a new user, whose first login needs it', async () => {
+        await runAll(cluster, 'primary', "CREATE USER newcomer IDENTIFIED BY 'pw'", 'GRANT SELECT ON app.* TO newcomer')
+        await cluster.caughtUp()
+        const primary = Object.assign(new URL(cluster.url('primary')), { username: 'newcomer', password: 'pw' }).href
+        await expect(opened({ primary, replicas: [] })).rejects.toThrow('for all servers, as in pool: { serverPublicKey }')
+      })
+    }
+
     test('is missed when a server that has it joins', async () => {
       const { db, log } = await alone()
       await db.addNode(withKey(REPLICA))

@@ -33,3 +33,11 @@ test('a problem that names its own fix gets no advice about connections', () => 
 
   expect(warningsAtStart(cluster)).toContain('skipping r1: grant the privileges')
 })
+
+test('a recovery conflict during the first check is not blamed on the URL', () => {
+  const cluster = clusterAt(0, 0)
+  const cause = Object.assign(new Error('canceling statement due to conflict with recovery'), { code: '40001' })
+  cluster.lose(cluster.node('r1'), { reason: cause.message, cause })
+
+  expect(warningsAtStart(cluster)[0]).toMatch(/^skipping r1: .*recovery\. That is a temporary conflict with replication/)
+})

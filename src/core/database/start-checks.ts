@@ -8,6 +8,14 @@ import { ConfigurationError } from '../support/errors.js'
 const TRIES_AT_START = 5
 const NO_CONNECTION_ADVICE = 'Check the host, port, user, password and database in each URL, and that the servers are running.'
 const SKIPPED_ADVICE = 'Check its URL, and that the server is running. Tidemark keeps retrying.'
+/** Replaces the usual advice for the errors of a server that was reached at its URL, by their code. */
+const ADVICE_BY_CODE: ReadonlyMap<unknown, string> = new Map([
+  ['40001', 'That is a temporary conflict with replication, and its next check will most likely succeed.'],
+  [
+    'PUBLIC_KEY_RETRIEVAL_NOT_ALLOWED',
+    "Give that option for all servers, as in pool: { serverPublicKey }. A user's first login needs it, and so does a wrong password.",
+  ],
+])
 const ONE_SERVER_ADVICE =
   "Only one server is configured: check that the environment variable for each replica's URL is set, and that it does not repeat the primary's."
 
@@ -31,7 +39,11 @@ export function effectOfNoPrimary(isRemoteRegion: boolean): string {
 /** The warning for a node that cannot be used when it is first polled. */
 export function skippedNodeWarning(node: Node): string {
   const warning = `skipping ${describeProblem(node)}`
-  return failedToConnect(node) ? withAdvice(warning, SKIPPED_ADVICE) : warning
+  return failedToConnect(node) ? withAdvice(warning, adviceByCode(node) ?? SKIPPED_ADVICE) : warning
+}
+
+function adviceByCode({ problem }: Node): string | undefined {
+  return ADVICE_BY_CODE.get((problem?.cause as { readonly code?: unknown } | undefined)?.code)
 }
 
 /** A `ConfigurationError` comes from a server that responded, and already includes its own fix. */
@@ -63,7 +75,8 @@ export function logProblems(cluster: Cluster, warn: (message: string) => void, {
   // In a dispute the servers work, and the operator has to choose one of them. That is no reason to fail.
   if (unusable.length === nodes.length && !patient && dispute === undefined) {
     const problem = `no server can be used. ${unusable.map(describeProblem).join('; ')}`
-    const message = nodes.every(failedToConnect) ? withAdvice(problem, NO_CONNECTION_ADVICE) : problem
+    const advice = adviceByCode(unusable[0]!) ?? NO_CONNECTION_ADVICE
+    const message = nodes.every(failedToConnect) ? withAdvice(problem, advice) : problem
     throw new ConfigurationError(message, { cause: unusable[0]?.problem?.cause })
   }
 

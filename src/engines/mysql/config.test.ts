@@ -31,6 +31,10 @@ test('a node’s own options count most, then its URL, then the option pool', ()
   expect(specsOf({ primary: { config: { socketPath: '/run/my.sock' } } })[0]!.id).toBe('/run/my.sock')
 })
 
+test('waitForCatalog is accepted, as on PostgreSQL', () => {
+  expect(specsOf({ primary: 'mysql://one/shop', waitForCatalog: true })).toHaveLength(1)
+})
+
 test.each([
   [{ primary: 'postgres://app:s3cret@one/shop' }, 'begins with postgres://'],
   [{ primary: 'mysql://app:s3cret/x@one/shop' }, 'cannot be parsed'],
@@ -38,6 +42,8 @@ test.each([
   [{ primary: 'mysql://one/shop', replicas: 'mysql://two/shop\n# mysql://app:s3cret@three/shop' }, 'cannot have comments'],
   [{ primary: 'mysql://app:s3cret@one/shop,undefined' }, 'is followed by "undefined"'],
   [{ primary: 'mysql://app:s3cret@one/shop\\' }, 'is followed by a backslash'],
+  [{ primary: 'mysql://one/shop', replicas: '["mysql://app:s3cret@two/shop", "mysql://three/shop"]' }, 'cannot be a JSON array'],
+  [{ primary: 'mysql://one/shop', replicas: '$REPLICA_URLS' }, 'variable that was not expanded'],
   [{ primary: 'app:s3cret@one' }, 'cannot be parsed'],
   [{ primary: 'mysql://app:s3cret@one/shop?charset=klingon' }, "Unknown charset 'klingon'"],
   [{ primary: 'mysql://app:s3cret@one/shop?decimalNumbers=true', replicas: 'mysql://two/shop' }, 'pool: { decimalNumbers: … }'],

@@ -14,6 +14,11 @@ const REST_OF_PASSWORD = /^(?:[?#][^=]*@|[^?]*@[^?]*[/:])/
 
 /** A `#` beside a separator, or a semicolon that begins a line with a URL. */
 const COMMENT = /(?:^|[\s,;])#|#[\s,;]|^[ \t]*;[ \t]*[a-z][\w+.-]*:\/\//im
+const JSON_ARRAY = /^\s*['"]?\[\s*(?:["'\]]|[a-z]+:\/\/)/i
+/** A variable as a shell, Compose, Kubernetes, a template or Windows writes it. A password may look like one, so it must stand alone. */
+const VARIABLE = /(?:^|[\s,;])(?:\$(?:[{(]|[a-z_]\w*(?![^\s,;]))|\{\{|%\w+%(?![^\s,;]))/i
+/** A search path may contain `$user`. */
+const OPTIONS = /options=[^&]*/
 const UP_TO_HOST = /^[^/]*\/\/[^/?#]*@/
 const PASSWORD_OPTION = /password=[^&\r\n]*/g
 /** What a driver would take for a part of a host, of the database's name, or of the last option. */
@@ -25,7 +30,7 @@ const LEFTOVERS: readonly (readonly [pattern: RegExp, what: string])[] = [
 
 /**
  * Splits a list of URLs at commas, semicolons, spaces and line breaks. An empty text holds no URL. Throws
- * {@link ConfigurationError} for a comment, and for other leftovers behind a URL.
+ * {@link ConfigurationError} for a comment, a JSON array, an unexpanded variable, and for other leftovers behind a URL.
  *
  * A comment is refused rather than skipped, because its end is unknown once a shell has joined the lines or split the words.
  */
@@ -33,6 +38,12 @@ export function splitList(text: string): string[] {
   if (COMMENT.test(text)) {
     throw new ConfigurationError(
       'a list of URLs cannot have comments; remove the comment, with any URL in it. In a password, write # as %23',
+    )
+  }
+
+  if (JSON_ARRAY.test(text)) {
+    throw new ConfigurationError(
+      'a list of URLs cannot be a JSON array; remove the brackets and quotes, and separate the URLs by commas',
     )
   }
 
@@ -45,6 +56,12 @@ export function splitList(text: string): string[] {
 
 function refuseLeftovers(url: string): string {
   const withoutPasswords = url.replace(UP_TO_HOST, '').replace(PASSWORD_OPTION, 'password')
+  if (VARIABLE.test(withoutPasswords.replace(OPTIONS, ''))) {
+    throw new ConfigurationError(
+      "a server's URL is a variable that was not expanded; whatever sets the option must replace the variable by its value",
+    )
+  }
+
   const [, what] = LEFTOVERS.find(([pattern]) => pattern.test(withoutPasswords)) ?? []
   if (what !== undefined) throw new ConfigurationError(`a server's URL is followed by ${what}`)
   return url

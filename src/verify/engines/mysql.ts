@@ -31,7 +31,7 @@ export function mysql(flavor: 'mysql' | 'mariadb'): ToolEngine {
         .flatMap(splitHosts)
         .map(url => ({ name: specOf(url).id, url }))
         .filter(isFirstOfItsName),
-    open: ({ waitForCatalog: _, ...config }) => tidemark({ ...config, pool: poolOptions(config.pool) } as TidemarkConfig),
+    open: config => tidemark({ ...config, pool: poolOptions(config.pool) } as TidemarkConfig),
     tokenStore: table => mysqlTokenStore(table === undefined ? {} : { table }),
     plainPool,
     isReplicaSql: 'SELECT @@global.read_only AS replica',

@@ -55,7 +55,7 @@ export interface AttachOptions extends SqlConfig<Address> {
   readonly authority?: string | object | AuthorityFunction
   /** PostgreSQL only: lets a plain transaction begin on a replica. Default false. */
   readonly deferBegin?: boolean
-  /** PostgreSQL only, for tests: a statement's first run waits for the catalog, so a replica can serve it. Default false. */
+  /** For tests: on PostgreSQL, a statement's first run waits for the catalog, so a replica can serve it. Default false. */
   readonly waitForCatalog?: boolean
   /** PostgreSQL only: the servers of each region that takes writes. Default: one region. */
   readonly regions?: Readonly<Record<string, object>>
