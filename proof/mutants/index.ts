@@ -1,3 +1,4 @@
+import { DIFFERENCE_MUTANTS } from './differences.js'
 import { IDLE_CONNECTION_MUTANTS } from './idle-connections.js'
 import { IN_SYNC_MUTANTS } from './in-sync.js'
 import { INTERRUPTION_MUTANTS } from './interruptions.js'
@@ -22,6 +23,7 @@ import { UNHEALTHY_REPLICA_MUTANTS } from './unhealthy-replicas.js'
 import { WITH_OPTIONS_MUTANTS } from './with-options.js'
 
 export const MUTANTS: readonly SourceMutant[] = [
+  ...DIFFERENCE_MUTANTS,
   ...IDLE_CONNECTION_MUTANTS,
   ...IN_SYNC_MUTANTS,
   ...INTERRUPTION_MUTANTS,

@@ -1,0 +1,46 @@
+/** The rules that keep reads off a replica which could answer differently from the primary. */
+import { mutantsOf, type SourceMutant } from './mutant.js'
+
+const differing = (name: string) =>
+  ['test/mysql/differing-replica.long.test.ts', `a replica that differs, on MariaDB ${name}`] as const
+const ZONES = differing('the primary serves CONVERT_TZ and views while only it has a zone')
+const ERRANT = differing('after a write to the replica, only the read pool uses it until the advice is followed')
+const LATER_UNICODE = [
+  'test/postgres/operation/collations.long.test.ts',
+  'a replica leaves while a later migration uses unicode',
+] as const
+
+export const DIFFERENCE_MUTANTS: readonly SourceMutant[] = [
+  ...mutantsOf('src/engines/mysql/statement/analyse.ts', [
+    ['text-search-offloaded', "token === 'match'", 'false', differing('MATCH needs the hint or the read pool')],
+  ]),
+  ...mutantsOf('src/engines/mysql/send/zone-reads.ts', [
+    ['zones-not-compared', 'if (statement.convertsTime) return true', '', ZONES],
+    ['view-hides-zone', 'this.#namesView(statement))', 'false)', ZONES],
+  ]),
+  ...mutantsOf('src/engines/mysql/connections/note-rows.ts', [
+    ['errant-server-behind-address', 'errantOrigins(executed, ofPrimary).length === 0', 'true', ERRANT],
+  ]),
+  ...mutantsOf('src/core/node/node-view.ts', [
+    [
+      'differing-rows-served',
+      'settingsDifference(views.own.rows, views.primary.rows)',
+      'undefined',
+      differing('a variable that endangers the rows leaves the replica to the read pool'),
+    ],
+  ]),
+  ...mutantsOf('src/engines/mysql/connections/unreplicated-tables.ts', [
+    [
+      'cascade-not-followed',
+      'tables.add(child)',
+      'void child',
+      [
+        'test/mysql/unreplicated.long.test.ts',
+        'tables that replicas lack, on MariaDB a filter also hides the cascades from its table',
+      ],
+    ],
+  ]),
+  ...mutantsOf('src/engines/postgres/connections/identify/server-checks.ts', [
+    ['collations-asked-once', 'view.hasOtherLibraryThan(ofPrimary)', 'false', LATER_UNICODE],
+  ]),
+]
