@@ -8,10 +8,11 @@
  * - Its local settings travel with it, by their values. They pin it to no server.
  * - A lock, a locking clause, a write, a cursor or a volatile function pins it to the server that runs the statement.
  * - Under REPEATABLE READ, its first read pins it, since a snapshot cannot move.
+ * - A read that uses the time of its BEGIN, as `now()` does, runs on the primary (`dependsOnTransaction`).
  * - It never waits for a replica's replay while it holds table locks there. The replay of a migration would wait for
  *   those locks, and both would stand still.
  *
- * A move drops the transaction's table locks, and may change `now()`.
+ * A move drops the transaction's table locks.
  */
 import type { Classified } from './statement/classified.js'
 

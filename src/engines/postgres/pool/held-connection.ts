@@ -7,6 +7,7 @@ import type { StepAnswer, StepOutcome, StepPlan, TransactionLink } from '../../.
 import { separatePoolOf } from '../../sql/connections/separate-pools.js'
 import { type ClientStatement, type Effect, SqlHeldConnection, type StatementResult } from '../../sql/pool/held-connection.js'
 import { keepsSnapshot } from '../../sql/pool/keep-movable.js'
+import { asksForReplica } from '../../sql/statement/classified.js'
 import type { Lease } from '../connections/application/lease.js'
 import { beginWithSettings, settingsOf } from '../connections/application/transaction-settings.js'
 import type { PooledRow } from '../connections/identify/pooler.js'
@@ -219,11 +220,25 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
     return cancelOn(this.lease, this.target, terminate)
   }
 
-  protected send(statement: ClientStatement<PostgresTypes>, plan: StepPlan): Promise<StepAnswer<pg.QueryResult>> {
+  protected send(
+    statement: ClientStatement<PostgresTypes>,
+    plan: StepPlan,
+    canMove: boolean,
+  ): Promise<StepAnswer<pg.QueryResult>> {
     if (!this.inTransaction) this.#hasReturnedError = false
-    const before = usesRemoteApply(plan.policy) ? this.#sendOwn(REMOTE_APPLY_LOCAL) : this.queryIsolation(statement.classified)
+    const before = usesRemoteApply(plan.policy) ? this.#sendOwn(REMOTE_APPLY_LOCAL) : this.#beforeRead(statement, canMove)
     const waits = before !== undefined && !isPipelined(this.lease.connection)
     return waits ? before.then(() => this.#send(statement, plan)) : this.#send(statement, plan)
+  }
+
+  /** A failed check of the read's functions moves the transaction. Where it cannot move, the check would only fail the read. */
+  #beforeRead({ classified, options }: ClientStatement<PostgresTypes>, canMove: boolean): Promise<unknown> | undefined {
+    const isolation = this.queryIsolation(classified)
+    const { versionCheck } = classified
+    if (versionCheck === undefined || !canMove || asksForReplica(classified, options)) return isolation
+
+    const check = () => this.#sendOwn({ text: versionCheck, types: OWN_TYPES })
+    return isolation === undefined || isPipelined(this.lease.connection) ? check() : isolation.then(check)
   }
 
   /**

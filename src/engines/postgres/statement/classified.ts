@@ -7,6 +7,9 @@ export interface Classified extends SqlClassified, SessionUse {
   readonly statement: Statement
   readonly state: StateUse
   readonly usesClock: boolean
+  readonly dependsOnTransaction: boolean
+  /** SQL that must succeed on a replica right before the read: see `catalog/version-check.ts`. Default: none. */
+  readonly versionCheck?: string | undefined
   /** Whether it names a table that standbys have, or runs code that may read one. Default false. */
   readonly showsReplicatedRows?: boolean
   /**

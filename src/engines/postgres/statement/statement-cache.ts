@@ -6,6 +6,7 @@ import { reachesCode } from './catalog/reaches-code.js'
 import { type StateUse, stateUse } from './catalog/state-use.js'
 import { tableScopes } from './catalog/table-scopes.js'
 import { onlyReads, refusal, type StandbyVerdict, standbyVerdict, writesElsewhere } from './catalog/verdict.js'
+import { versionCheckOf } from './catalog/version-check.js'
 import { analyse, unknownStatement } from './text/analyse.js'
 import { MAX_SHORTENED, shortened, skimmed } from './text/long-text.js'
 import { CRASHED, isParserUsable, PAUSED, requireParser } from './text/parser.js'
@@ -27,6 +28,7 @@ export class Classification {
   #state: StateUse | undefined
   #use: SessionUse | undefined
   #scopes: { readonly names: readonly string[] | undefined } | undefined
+  #versionCheck: { readonly sql: string | undefined } | undefined
   #isRefused = false
 
   constructor(statement: Statement, catalog: Catalog) {
@@ -72,6 +74,12 @@ export class Classification {
   get scopes(): readonly string[] | undefined {
     this.#scopes ??= { names: tableScopes(this.#statement, this.catalog) }
     return this.#scopes.names
+  }
+
+  /** See `versionCheckOf`. */
+  get versionCheck(): string | undefined {
+    this.#versionCheck ??= { sql: versionCheckOf(this.#statement, this.catalog) }
+    return this.#versionCheck.sql
   }
 
   /** Whether a standby has refused the text, and the primary has run it. */

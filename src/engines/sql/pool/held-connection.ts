@@ -86,7 +86,7 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
   }
 
   /** Sends a statement, once. Never rejects: an error is a part of the answer. `options.signal` cancels the statement. */
-  protected abstract send(statement: ClientStatement<T>, plan: StepPlan): Promise<StepAnswer<T['result']>>
+  protected abstract send(statement: ClientStatement<T>, plan: StepPlan, canMove: boolean): Promise<StepAnswer<T['result']>>
 
   /** Whether the statement asks for its connection's id. Cancelling by a replica's id would hit another connection on the primary. */
   protected abstract showsConnectionId(classified: T['classified']): boolean
@@ -219,7 +219,7 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
     options.signal?.throwIfAborted()
     const text = this.#statements.textOf(statement.input)
     const step = this.#stepOf(statement, text, canMove)
-    const outcome = await this.transaction.run(step, plan => this.#noteSent(statement, this.send(statement, plan)))
+    const outcome = await this.transaction.run(step, plan => this.#noteSent(statement, this.send(statement, plan, canMove)))
     this.ended(classified, outcome)
     this.#noteServed(statement, text, outcome)
     this.writes.note(statement, step, text, outcome)

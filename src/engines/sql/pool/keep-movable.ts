@@ -14,7 +14,7 @@
 import type { Scope } from '../../../core/execution/execution-context.js'
 import type { StatementOptions } from '../options/query-options.js'
 import type { SqlStatements } from '../send/statements.js'
-import type { SqlClassified } from '../statement/classified.js'
+import { asksForReplica, type SqlClassified } from '../statement/classified.js'
 import type { SqlTypes } from '../statement/sql-types.js'
 
 interface Begin {
@@ -28,8 +28,8 @@ export function mustStayMovable<T extends SqlTypes>(begin: Begin, statements: Sq
   if (!statements.hasDefaultGuarantee) return false
 
   const { scope, options, classified } = begin
-  const asksForReplica = options.side === 'replica' || (options.on ?? classified.statement.hint) === 'replica'
-  if (asksForReplica || options.ladder !== undefined || (options.guarantee ?? 'latest') !== 'latest') return false
+  if (asksForReplica(classified, options) || options.ladder !== undefined || (options.guarantee ?? 'latest') !== 'latest')
+    return false
 
   return typeof scope === 'object' ? scope.needs.guarantee === 'latest' && scope.ladder === undefined : scope === 'latest'
 }

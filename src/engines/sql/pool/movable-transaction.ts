@@ -13,9 +13,12 @@ import type { Cluster } from '../../../core/cluster/cluster.js'
 import type { PrimaryReason } from '../../../core/events/primary-reason.js'
 import { NotServedError } from '../../../core/routing/not-served-error.js'
 import { takesSnapshot } from '../../../core/transaction/transaction-steps.js'
+import { asksForReplica } from '../statement/classified.js'
 import type { SqlTypes } from '../statement/sql-types.js'
 import type { ClientStatement, Effect, SqlHeldConnection } from './held-connection.js'
+import { keepsSnapshot } from './keep-movable.js'
 import type { PlainTransaction } from './plain-transaction.js'
+import { StartTime } from './start-time.js'
 
 /** A move sends each carried statement again. A transaction moves before it has more. */
 const MAX_CARRIED = 100
@@ -37,6 +40,7 @@ export class MovableTransaction<T extends SqlTypes> {
   readonly #timeline: string | undefined
   /** BEGIN, then the local settings and savepoints, in their order. */
   readonly #carried: ClientStatement<T>[] = []
+  readonly #startTime = new StartTime()
   #hasRead = false
   #isPinned = false
   /** The application has been told that the connection broke. */
@@ -79,6 +83,7 @@ export class MovableTransaction<T extends SqlTypes> {
   shouldLeave(statement: ClientStatement<T>, effect: Effect): boolean {
     if (!this.#replica.takes(statement.classified) || effect === 'needs-primary') return true
     if (this.#plain?.isDeferred && (!this.#replica.isPortable(statement) || this.#plain.needsPrimaryFor(statement))) return true
+    if (this.#startTime.needsPrimaryFor(statement.classified) && !this.#staysByChoice(statement)) return true
     if (effect === 'pins') return this.#replica.transaction.needsLatest
     return effect !== 'none' && this.#carried.length >= MAX_CARRIED
   }
@@ -91,6 +96,7 @@ export class MovableTransaction<T extends SqlTypes> {
     if (effect !== 'none' && !this.#isPinned) this.#carried.push(await this.#replica.carry(statement, effect))
     this.#isPinned ||= this.#carried.length > MAX_CARRIED
     this.#hasRead = hasRead
+    if (readsData(statement)) this.#startTime.noteRead(statement.classified)
   }
 
   /** To be called when the application gets a statement's error. The statement may have left something all the same. */
@@ -112,6 +118,14 @@ export class MovableTransaction<T extends SqlTypes> {
       await primary.query({ ...statement, scope: 'primary', options, reason, isOwn: true })
     if (this.#hasRead && !isEnd) await primary.fixModes(options)
     if (hadFailed && !isEnd) await primary.abort()
+  }
+
+  /** Whether the application has asked for a replica, or for a snapshot that will pin the transaction to this one. */
+  #staysByChoice(next: ClientStatement<T>): boolean {
+    return [...this.#carried, next].some(({ classified, options }) => {
+      const isolation = classified.statement.modes?.isolation
+      return asksForReplica(classified, options) || (isolation !== undefined && keepsSnapshot(isolation))
+    })
   }
 
   /** After a failover, the new primary may lack commits that the replica has shown. */

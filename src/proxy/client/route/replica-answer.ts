@@ -29,6 +29,7 @@ interface Reader {
   readonly request: Request
   readonly isCancelled: boolean
   readonly needs: Needs
+  readonly versionChecks: readonly string[] | undefined
   /** The held answer can be judged now, or the forwarded one has ended. */
   onAnswer(answer: ReplicaAnswer): void
 }
@@ -73,6 +74,7 @@ export class ReplicaAnswer implements Receiver {
     const { connection } = this
     const { request } = this.#reader
     connection.receiver = this
+    if (this.#reader.versionChecks !== undefined) this.#checkVersions(this.#reader.versionChecks)
     let steps = this.#client.statements.stepsFor(connection, request)
     if (this.#isFlushed) {
       steps = withSync(steps)
@@ -85,6 +87,15 @@ export class ReplicaAnswer implements Receiver {
     }
 
     connection.send(steps)
+  }
+
+  /** The answer to the checks arrives before that to the request, which is then never forwarded if one has failed. */
+  #checkVersions(checks: readonly string[]): void {
+    const settle = () => {
+      if (internalQuery.error !== undefined) this.failure ??= new Reroute('needs-primary', internalQuery.error, 'behind')
+    }
+    const internalQuery: InternalQuery = { ...ownQuery(), settle }
+    this.connection.send([Object.assign(WireStep.hidden(wire.query(checks.join(';'))), { internalQuery })])
   }
 
   /** Gives the client all that has arrived, and the rest as it arrives. From now on no other server can take over. */

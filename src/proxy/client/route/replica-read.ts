@@ -43,6 +43,8 @@ export class ReplicaRead {
   readonly client: Client
   readonly request: Request
   readonly needs: Needs
+  /** See `Classified.versionCheck`. */
+  versionChecks: string[] | undefined
   isCancelled = false
   /** How long it has waited for replication. */
   waitedMs = 0
@@ -87,9 +89,7 @@ export class ReplicaRead {
       onMoved: releaseSlot => (this.#releaseSlot = releaseSlot),
       tables: client.state.catalog.hasMarks ? () => tablesOf(this.request, client) : undefined,
       bookmark: client.bookmarks.of(this.#scope),
-      on: this.request.some(({ shape }) => shape && client.state.classify(shape.text).statement.hint === 'replica')
-        ? 'replica'
-        : undefined,
+      on: this.#noteStatements(),
       serverBehind: client.servers.behind,
     })
     if (reading instanceof Promise) this.#chooseAfter(reading.then(started => (this.#reading = started)))
@@ -99,6 +99,20 @@ export class ReplicaRead {
     }
 
     return this.#answer !== undefined
+  }
+
+  /** Collects the {@link versionChecks}. Returns the server that a hint asks for. */
+  #noteStatements(): 'replica' | undefined {
+    let on: 'replica' | undefined
+    for (const step of this.request) {
+      if (step.shape === undefined) continue
+      const { statement, versionCheck } = this.client.state.classify(step.shape.text)
+      if (statement.hint === 'replica') on = 'replica'
+      if (versionCheck === undefined || !startsStatement(step)) continue
+      this.versionChecks ??= []
+      if (!this.versionChecks.includes(versionCheck)) this.versionChecks.push(versionCheck)
+    }
+    return on
   }
 
   /** Ends the read here if the replica's process is one of these, which wait for a lock. */

@@ -49,6 +49,8 @@ export interface CatalogRow {
   readonly library?: string | null
   /** For a function or an operator whose source is not read: it is in another `language`, or `volatile` and in C. */
   readonly unread?: 'language' | 'volatile' | null
+  /** For a function of the application: its `oid`, a space, and the `xmin` of its row. */
+  readonly version?: string | null
 }
 
 /**
@@ -127,7 +129,7 @@ const PARTS = `
  */
 export const catalogQuery = (names: NameList, withFamilies: boolean): string => `${catalogSettings({ statement_timeout: '10s' })}
 with recursive ${nameTables(names)},
-procs as materialized (select * from pg_proc where proname in (table used) and prokind <> 'p'),
+procs as materialized (select *, concat_ws(' ', oid, xmin) as version from pg_proc where proname in (table used) and prokind <> 'p'),
 ops as materialized (select * from pg_operator where oprname in (table used)),
 types as materialized (select * from pg_type where typname in (table used)),
 rels as materialized (select * from pg_class where relname in (table used) and relkind in ('r', 'p', 'v', 'm', 'f', 'S')),
@@ -151,7 +153,7 @@ unreadable(oid, obstacle) as (
   where relkind in ('f', 'S') or relpersistence = 'u'
 ),
 -- The type CatalogRow describes the columns.
-callable(kind, namespace, name, procedure, obstacle, body, least, most, hidden, operands, results, library, unread) as (
+callable(kind, namespace, name, procedure, obstacle, body, least, most, hidden, operands, results, library, unread, version) as (
   select 'function', p.pronamespace, p.proname, p.oid,
     case when p.oid >= 16384 and p.proname ~ '^dblink' then '${REMOTE}'
       when p.provolatile = 'v' or p.prorettype = 2278 and ${isOwn('p')} or ${isVolatile(AGGREGATE_PARTS)} then 'is volatile' end,
@@ -167,7 +169,8 @@ callable(kind, namespace, name, procedure, obstacle, body, least, most, hidden, 
     null, case when p.oid >= 16384 then ${namesOf('array_append(p.proallargtypes, p.prorettype)')} end,
     case when p.oid >= 16384 then ${libraryOf(`p.oid, ${AGGREGATE_PARTS}`)} end,
     case when ${isOwn('p')} and l.lanname not in ('sql', 'plpgsql') then 'language'
-      when p.oid >= 16384 and ${isVolatileInC(`p.oid, ${AGGREGATE_PARTS}`)} then 'volatile' end
+      when p.oid >= 16384 and ${isVolatileInC(`p.oid, ${AGGREGATE_PARTS}`)} then 'volatile' end,
+    case when ${isOwn('p')} then p.version end
   from procs p join pg_language l on l.oid = p.prolang left join pg_aggregate a on a.aggfnoid = p.oid
   union all
   select 'operator', o.oprnamespace, o.oprname, o.oprcode,
@@ -179,7 +182,7 @@ callable(kind, namespace, name, procedure, obstacle, body, least, most, hidden, 
     case when ${comparesItsOwn} then ${namesOf('array[o.oprleft, o.oprright]')} end,
     case when o.oid >= 16384 then ${namesOf('array[o.oprresult]')} end,
     case when o.oid >= 16384 and o.oprname not in (${COMPARISONS}) then ${libraryOf('o.oprcode')} end,
-    case when o.oid >= 16384 and ${isVolatileInC('o.oprcode')} then 'volatile' end
+    case when o.oid >= 16384 and ${isVolatileInC('o.oprcode')} then 'volatile' end, null
   from ops o
 ),
 argument_use(procedure, uses) as (
@@ -189,10 +192,10 @@ argument_use(procedure, uses) as (
   select p.oid, 'select null::' || format_type(argument.type, null) from procs p, unnest(p.proargtypes) argument(type)
   where ${isCustom('argument.type')} and p.oid >= 16384
 ),
-called(kind, namespace, name, obstacle, uses, body, least, most, hidden, operands, results, library, unread) as (
-  select kind, namespace, name, obstacle, null, body, c.least, most, hidden, operands, results, library, unread from callable c
+called(kind, namespace, name, obstacle, uses, body, least, most, hidden, operands, results, library, unread, version) as (
+  select kind, namespace, name, obstacle, null, body, c.least, most, hidden, operands, results, library, unread, version from callable c
   union
-  select kind, namespace, name, null, u.uses, null, c.least, most, hidden, operands, results, null, null
+  select kind, namespace, name, null, u.uses, null, c.least, most, hidden, operands, results, null, null, null
   from callable c join argument_use u on u.procedure = c.procedure where c.kind = 'function'
 ),
 fact(kind, namespace, name, obstacle, uses, body) as (
@@ -234,10 +237,10 @@ fact(kind, namespace, name, obstacle, uses, body) as (
   union all ${familyFacts(withFamilies ? '(select oid from rels union select oid from targets)' : '(select oid from targets)')}
 )
 select f.kind, n.nspname::text as schema, f.name::text as name, f.obstacle, f.uses, f.body, f.least, f.most, f.hidden, f.operands, f.results,
-  f.library, f.unread
+  f.library, f.unread, f.version
 from (
-  table called union all select *, null, null, null, null, null, null, null from fact
-  union all select 'path', 11, 'search_path', null, ${searchPath("(select reset_val from pg_settings where name = 'search_path')")}, null, null, null, null, null, null, null, null
+  table called union all select *, null, null, null, null, null, null, null, null from fact
+  union all select 'path', 11, 'search_path', null, ${searchPath("(select reset_val from pg_settings where name = 'search_path')")}, null, null, null, null, null, null, null, null, null
 ) f join pg_namespace n on n.oid = f.namespace`
 
 /** Reports `path` in place of the connection's own, for a lookup by another user than the application's. */

@@ -41,6 +41,14 @@ export function reachedUse(statement: Statement, catalog: Catalog, mayLock: bool
   return joined(joined(ownUse, targets.length > 0 ? USES_START_TIME : NO_USE), walk.finish())
 }
 
+/** See `CatalogRow.version`. The functions that the statement names itself come first. */
+export function reachedVersions(statement: Statement, catalog: Catalog): ReadonlySet<string> {
+  const walk = new Walk(catalog, false)
+  walk.addNames(statement)
+  walk.finish()
+  return walk.versions
+}
+
 /**
  * Whether some code leaves more in a session by `catalog` than it did by the `earlier` one. Then that is also true of an
  * object that has changed itself, so only those are followed.
@@ -55,6 +63,7 @@ export function leavesMoreThan(catalog: Catalog, earlier: Catalog): boolean {
 const IN_SCHEMA = '\0'
 
 class Walk {
+  readonly versions = new Set<string>()
   readonly #catalog: Catalog
   readonly #mayLock: boolean
   readonly #keys: Set<string>
@@ -111,8 +120,9 @@ class Walk {
     return effects.rowsOf(`call ${name}`).filter(({ least, most }) => (least ?? 0) <= 1 && (most ?? 1) >= 1)
   }
 
-  #addRow({ kind, schema, name, obstacle, uses, body, library, unread }: CatalogRow): void {
+  #addRow({ kind, schema, name, obstacle, uses, body, library, unread, version }: CatalogRow): void {
     const { effects } = this.#catalog
+    if (version != null) this.versions.add(version)
     const isPlain = library != null && isPlainLibrary(library)
     const isUnfollowedWrite = (kind === 'scope-target' || kind === 'scope-view') && obstacle !== null && body == null
     if (kind === 'relation' && hasLocalRows(obstacle)) this.#add(showingLocal(`${schema}.${name}`))

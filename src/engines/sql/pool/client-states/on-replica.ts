@@ -9,6 +9,7 @@ import type { SqlTypes } from '../../statement/sql-types.js'
 import { type ClientStatement, type Effect, type SqlHeldConnection, sessionOf } from '../held-connection.js'
 import { MovableTransaction, type Move } from '../movable-transaction.js'
 import type { PlainTransaction } from '../plain-transaction.js'
+import { onlyAsksTime } from '../start-time.js'
 import type { Client, ClientState, Running, StreamStatement } from './client-state.js'
 import { finishStatement, notePlainStatement } from './finish-statement.js'
 import { logRetry, publishReroute, rerouteFor } from './retry-on-primary.js'
@@ -114,6 +115,8 @@ export class OnReplica<T extends SqlTypes> implements ClientState<T> {
 
     const isUnreachable = this.#client.isClosed || !transaction.node.health.reachable
     if (canMove && isUnreachable) return this.reroute(statement, new Reroute('unreachable'), { hadFailed }).catch(stay)
+
+    if (onlyAsksTime(classified)) return undefined
 
     const mayMoveForRead = canMove && takesSnapshot(classified.statement)
     const lacksOwn = mayMoveForRead && transaction.reads.lacksWritesOf(sessionOf(scope), options)

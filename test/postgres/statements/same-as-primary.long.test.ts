@@ -1,0 +1,122 @@
+/** A replica does not answer by another version of a function, and a transaction that moves keeps its `now()`. */
+import type pg from 'pg'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import type { Tidemark } from '../../../src/engines/postgres/index.js'
+import { type Cluster, startCluster } from '../../../src/testing/index.js'
+import { clientOf, proxyOf, untilOnReplica } from '../../proxy/fixtures.js'
+import { NEVER_STUCK, openWaiting, until } from '../../support/database.js'
+import { onReplica, whilePaused } from '../../support/replicas.js'
+
+let cluster: Cluster
+let db: Tidemark
+
+beforeAll(async () => {
+  cluster = await startCluster({ replicas: 1 })
+  await cluster.query('primary', 'create table changes (at timestamptz default now())')
+  await cluster.caughtUp()
+  db = await openWaiting(cluster, { guarantee: 'latest' })
+})
+afterAll(async () => {
+  await db?.close()
+  await cluster?.close()
+})
+
+/** Runs `work` in a read-only transaction. */
+async function reading<T>(pool: Tidemark['pool'], work: (client: pg.PoolClient) => Promise<T>): Promise<T> {
+  const client = await pool.connect()
+  try {
+    await client.query('begin read only')
+    return await work(client)
+  } finally {
+    await client.query('commit').finally(() => client.release())
+  }
+}
+
+describe('a replica with another version of a function leaves the read to the primary', () => {
+  const READ = 'select * from gate'
+  const define = (body: string) =>
+    cluster.query('primary', `create or replace function may_run() returns bool language sql ${body}`)
+
+  /** Each opens a new process, whose reads accept any lag, and returns a way to read. */
+  const WAYS: Record<string, () => Promise<() => Promise<pg.QueryResult>>> = {
+    async 'a single read'() {
+      const { eventual } = await opened()
+      return () => eventual.pool.query(READ)
+    },
+    async 'a transaction'() {
+      const { eventual } = await opened()
+      return () => reading(eventual.pool, client => client.query(READ))
+    },
+    async 'the proxy'() {
+      const client = await clientOf((await proxyOf({ nodes: cluster.urls })).url)
+      await client.query("set tidemark.guarantee = 'eventual'")
+      await untilOnReplica(client, 'table changes')
+      return () => client.query(`${READ} where $1`, [true])
+    },
+  }
+
+  async function opened(): Promise<Tidemark> {
+    const own = await openWaiting(cluster, NEVER_STUCK)
+    onTestFinished(() => own.close())
+    return own
+  }
+
+  test.each(Object.keys(WAYS))('%s', async way => {
+    await define("volatile as 'select pg_try_advisory_xact_lock(7)'")
+    await cluster.query('primary', 'create or replace view gate as select may_run(), pg_is_in_recovery() as on_replica')
+    await cluster.caughtUp()
+
+    const read = await whilePaused(cluster, async () => {
+      await define("stable as 'select false'")
+      const read = await WAYS[way]!()
+      for (let count = 0; count < 20; count++) expect((await read()).rows).toEqual([{ may_run: false, on_replica: false }])
+      return read
+    })
+
+    await until(async () => (await read()).rows[0].on_replica, 'the replica serves the version that it shares')
+  })
+})
+
+describe('now() in a read-only transaction', () => {
+  const write = () => cluster.query('primary', 'insert into changes default values')
+  const rowOf = async (client: pg.PoolClient, text: string) => (await client.query(text)).rows[0]
+  const UP_TO_NOW = 'select count(*)::int, now()::text as cursor from changes where at <= now()'
+
+  test.each([
+    ['as its first read', []],
+    ['after another read', ['select count(at) from changes']],
+  ])('stays the same when the replica falls behind: %s', async (_, earlier) => {
+    for (const text of [UP_TO_NOW, ...earlier]) await onReplica(() => db.pool.query(text))
+
+    await reading(db.pool, async client => {
+      for (const text of earlier) await client.query(text)
+      const first = await rowOf(client, UP_TO_NOW)
+      expect(await whilePaused(cluster, () => write().then(() => rowOf(client, UP_TO_NOW)))).toEqual(first)
+    })
+  })
+
+  test('is not later than its reads, and such a transaction runs on the primary from then on', async () => {
+    const CHANGES = 'select count(*)::int, pg_is_in_recovery() as on_replica from changes'
+    const sync = (client: pg.PoolClient) => rowOf(client, CHANGES)
+    await onReplica(() => db.pool.query(CHANGES))
+
+    await until(
+      () =>
+        reading(db.pool, async client => {
+          const { count, on_replica } = await sync(client)
+          if (!on_replica) return false
+          const { cursor } = await whilePaused(cluster, () => write().then(() => rowOf(client, 'select now()::text as cursor')))
+          expect(await cluster.query('primary', `select count(*)::int from changes where at <= '${cursor}'`)).toEqual([{ count }])
+          return true
+        }),
+      'the transaction has begun on the replica',
+    )
+
+    expect(await reading(db.pool, sync)).toMatchObject({ on_replica: false })
+  })
+
+  test('does not take the read pool off its replica', async () => {
+    const text = 'select pg_is_in_recovery() as on_replica, now(), count(*) from changes'
+    await until(async () => (await reading(db.replica.pool, client => rowOf(client, text))).on_replica, 'the replica serves')
+  })
+})
