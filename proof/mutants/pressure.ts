@@ -4,6 +4,8 @@ import { mutantsOf, type SourceMutant } from './mutant.js'
 const full = (name: string) => ['test/core/full-primary.test.ts', name] as const
 const moved = (name: string) =>
   ['src/core/read/request-order.test.ts', `after one read of the read pool has moved to the primary, ${name}`] as const
+const costly = (name: string) => ['test/core/costly-reads.test.ts', name] as const
+const estimate = (name: string) => ['src/core/routing/read-cost.test.ts', name] as const
 const DEAD_REPLICA = [
   'test/engines/full-primary.long.test.ts',
   "a full primary on PostgreSQL a dead replica's transactions use the primary's room, leave its last connections, and can read beside themselves",
@@ -56,6 +58,68 @@ export const PRESSURE_MUTANTS: readonly SourceMutant[] = [
       'isLasting: bookmark instanceof LastingBookmark',
       'isLasting: false',
       moved('maxInFlight fails no read while the replica is paused'),
+    ],
+  ]),
+  ...mutantsOf('src/core/routing/read-cost.ts', [
+    [
+      'lock-inflates-cost',
+      'Math.min(this.#provenMs, provenMs)',
+      'provenMs',
+      estimate('a lock inflates no estimate, however many reads it holds'),
+    ],
+    [
+      'locked-reads-count-twice',
+      'mayRise && now >= this.#watchesFrom',
+      'mayRise',
+      estimate('a lock inflates no estimate, however many reads it holds'),
+    ],
+    [
+      'blocked-loop-inflates-cost',
+      'this.#clock.afterTurn === undefined',
+      'true',
+      estimate('a blocked event loop inflates no estimate'),
+    ],
+    [
+      'cost-never-falls',
+      'this.ms = Math.min(this.ms, tookMs)',
+      '',
+      estimate('one quick run lowers the estimate, a failure does not, and slow runs raise it again'),
+    ],
+  ]),
+  ...mutantsOf('src/core/routing/waits.ts', [
+    [
+      'cost-buys-no-wait',
+      '.leftMs(now) + (cost?.waitMs ?? 0)',
+      '.leftMs(now)',
+      costly('a read of 300 ms at 30 ms of lag runs on b'),
+    ],
+    [
+      'cost-counts-twice',
+      'allowance.skipRefill(startedAt, tookMs + tookMs / WAIT_SHARE)',
+      '',
+      costly('a page takes at most 15 ms plus half of its time longer, at 14 ms of lag'),
+    ],
+    [
+      'requests-share-allowance',
+      'this.#requests.current()',
+      'undefined',
+      costly('each HTTP request has an allowance of its own, without the middleware'),
+    ],
+  ]),
+  ...mutantsOf('src/core/routing/fastest.ts', [
+    [
+      'distance-counts-per-read',
+      'Math.min(latencyMs, MAX_CROWDING_MS)',
+      'latencyMs',
+      costly('no read waits for a replica while a distant primary has a free connection'),
+    ],
+  ]),
+  ...mutantsOf('src/core/latest/latest-fences.ts', [
+    [
+      'costly-read-skips-query',
+      '(cost?.waitMs ?? 0) >',
+      '0 >',
+      costly('a costly read still asks for a position at the end of a long chain'),
     ],
   ]),
   ...mutantsOf('src/engines/sql/connections/read-pool-limit.ts', [

@@ -71,7 +71,8 @@ describe('with a round trip of 2 ms to each server', () => {
     await timeOf(world, 300, () => world.db.readLatest(['k']))
 
     const after = world.db.core.stats().reads
-    expect(after.onPrimary.requested).toBeGreaterThan(50)
+    expect(after.onPrimary['long-chain']).toBeGreaterThan(50)
+    expect(after.onPrimary.requested ?? 0).toBe(0)
     expect(after.fallbacks).toEqual(before.fallbacks)
   })
 

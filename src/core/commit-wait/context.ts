@@ -8,7 +8,7 @@ import type { Clock } from '../support/clock.js'
 
 export interface CommitWaitContext {
   readonly cluster: Cluster
-  readonly router: Pick<Router, 'waitingRoom'>
+  readonly router: Pick<Router, 'waitingRoom' | 'requests'>
   readonly monitor: Monitor
   readonly clock: Clock
   readonly commitWaitMs?: number | undefined

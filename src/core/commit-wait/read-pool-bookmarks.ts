@@ -20,7 +20,6 @@
 import type { Node } from '../node/node.js'
 import { isReadable, isTooOld } from '../routing/pick-replica.js'
 import { Bookmark } from '../session/bookmark.js'
-import { IncomingRequests } from '../support/incoming-requests.js'
 import type { CommitWaitContext } from './context.js'
 
 const REVIEW_EVERY_MS = 5_000
@@ -43,7 +42,6 @@ export class ReadPoolBookmarks {
   readonly #ofChoices = new WeakMap<Node, LastingBookmark>()
   readonly #ofSessions = new WeakMap<Bookmark, LastingBookmark>()
   readonly #ofRequests = new WeakMap<object, LastingBookmark>()
-  readonly #requests = new IncomingRequests()
 
   constructor(context: CommitWaitContext) {
     this.#context = context
@@ -68,12 +66,8 @@ export class ReadPoolBookmarks {
     return this.#reviewed(bookmarkIn(this.#ofSessions, ofSession))
   }
 
-  close(): void {
-    this.#requests.close()
-  }
-
   #ofRequest(): LastingBookmark | undefined {
-    const request = this.#requests.current()
+    const request = this.#context.router.requests.current()
     if (request === undefined) return undefined
 
     // A request knows of no other's wait in vain, so each one would repeat the long wait.

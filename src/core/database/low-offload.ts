@@ -125,10 +125,11 @@ function onlyCounted(all: ReadSums): ReadSums {
   return { total: all.total - (sumOf(all) - sumOf({ onPrimary })), onPrimary }
 }
 
-/** Whether lag, or one statement, accounts for most of the reads on the primary, or for most of their time. */
+/** Whether lag with long chains, or one statement, accounts for most of the reads on the primary, or for most of their time. */
 function hasMainCause({ reads, statements }: Counts): boolean {
   const isMostOf = (sums: ReadSums, measure: 'count' | 'timeMs') =>
-    Math.max(sums.onPrimary.behind ?? 0, ...statements.map(each => each[measure])) > MOST * sumOf(sums)
+    Math.max((sums.onPrimary.behind ?? 0) + (sums.onPrimary['long-chain'] ?? 0), ...statements.map(each => each[measure])) >
+    MOST * sumOf(sums)
   return isMostOf(reads, 'count') || isMostOf(reads.timeMs, 'timeMs')
 }
 

@@ -85,6 +85,10 @@ export const ADVICE: Readonly<Partial<Record<PrimaryReason, Advice>>> = Object.f
     finding: 'asked for the primary',
     remedy: 'Remove the hint or option where it is unnecessary.',
   },
+  'long-chain': {
+    finding: 'were quick reads in a long row, which position queries would have slowed down',
+    remedy: 'Fetch those rows with fewer statements, or use sessions or commit wait.',
+  },
   'not-understood': {
     finding: 'could not be parsed',
     remedy: 'db.reasons() lists them.',

@@ -5,6 +5,7 @@ import type { Share } from '../fairness/pool-shares.js'
 import type { Node } from '../node/node.js'
 import type { StatementKey } from '../node/read-times.js'
 import type { Ladder } from '../routing/ladder.js'
+import type { ReadCost } from '../routing/read-cost.js'
 import type { Requester } from '../routing/walk.js'
 import type { Bookmark, Source } from '../session/bookmark.js'
 import type { Session } from '../session/session.js'
@@ -46,6 +47,8 @@ export interface RouteOptions {
   readonly onMoved?: ((releaseSlot: () => void) => void) | undefined
   /** @internal For an engine that times its reads. */
   readonly statement?: StatementKey | undefined
+  /** @internal What the statement's earlier runs have taken. */
+  readonly cost?: ReadCost | undefined
   /** @internal Where a hint, or the option `on`, has sent the read. */
   readonly on?: 'primary' | 'replica' | undefined
   /** @internal Set for a connection that a client will keep. */

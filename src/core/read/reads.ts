@@ -10,6 +10,7 @@ import type { Fence } from '../routing/fence.js'
 import type { CacheEntry } from '../routing/ladder.js'
 import { NotServedError } from '../routing/not-served-error.js'
 import { isQuorum } from '../routing/quorum.js'
+import type { Run } from '../routing/read-cost.js'
 import type { Session } from '../session/session.js'
 import { isTokenless } from '../token/history.js'
 import { type OwnValue, ownResult, readOwn } from './own-values.js'
@@ -64,12 +65,15 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
   read<R>(read: Read<L, R>, cached?: CacheEntry, reading = new Reading(this.#parts, read, cached)): Promise<R> {
     const { options, send, attempt } = read
     const chooseAgain = () => this.read(read, cached, reading)
+    let run: Run | undefined
     const accept = (answer: ReadAnswer<R>): R | Promise<R> => {
+      run?.end(true)
       const verdict = reading.untilVerdict(answer)
       if (verdict !== undefined) return verdict.then(() => accept(answer))
       return reading.accept(answer) === undefined ? chooseAgain() : answer.result
     }
     const fail = (error: unknown) => {
+      run?.end(false)
       try {
         reading.fail(error)
       } catch (final) {
@@ -90,6 +94,7 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
     try {
       if (send === undefined)
         return Promise.resolve(attempt!(to.lease, to.node, to.fence)).then(result => accept({ result }), fail)
+      run = reading.beginRun()
       const sending = Promise.resolve(send(to.lease, to.node, to.form, to.fence))
       return (options.isStream ? reading.stream(to, sending) : sending).then(accept, fail)
     } catch (error) {

@@ -65,6 +65,7 @@ const CHOSEN_BY_TIDEMARK: ReadonlySet<PrimaryReason> = new Set([
   'replica-overloaded',
   'replica-stuck',
   'replica-promoted',
+  'long-chain',
   'no-token',
   'late-writes',
   'catalog-pending',

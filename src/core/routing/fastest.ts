@@ -10,7 +10,8 @@
  * spared, as long as waiting is quicker.
  *
  * **A wrong estimate at most doubles the time.** A read waits no longer than the next best way would have
- * taken, and then takes that way. With the guarantee `latest`, it may also use its allowance (`wait-allowance.ts`).
+ * taken, and then takes that way. With the guarantee `latest`, it may also use its allowance (`wait-allowance.ts`)
+ * and half of its own duration (`read-cost.ts`).
  */
 import type { Cluster } from '../cluster/cluster.js'
 import { NEAR_REPLICA } from '../cluster/target.js'
@@ -33,6 +34,8 @@ import { LATEST_WAIT_MS } from './wait-allowance.js'
 
 /** How long a read waits for a replica when no other node can serve it. Milliseconds. */
 const ALONE_MS = 1_000
+/** While a server has a free connection, each read in progress there delays another one by at most this. Milliseconds. */
+const MAX_CROWDING_MS = 1
 
 /** The options of `primary()` and of `replica()`. */
 export type FastestOptions = PrimaryOptions & ReplicaOptions
@@ -99,7 +102,8 @@ function waitIfSooner(situation: Situation, other: Node | undefined): Step {
 
 /**
  * How long this node will probably take to answer, in milliseconds: the round trip, plus one more for each read
- * that is in progress there. A node with a greater weight bears more reads.
+ * that is in progress there. A node with a greater weight bears more reads. Reads on different connections travel side by
+ * side, so the distance to a server counts again only when its pool is full.
  *
  * Writes mostly wait for the disk, and hold up no read. They count only when they leave no connection free. If they
  * slow down the server, the round trip shows it.
@@ -107,5 +111,7 @@ function waitIfSooner(situation: Situation, other: Node | undefined): Step {
 function expectedAnswerMs(node: Node, { cluster, fallbacksInFlight }: Situation): number {
   const { inFlight } = node.load
   const hasFreeConnection = node === cluster.primary && inFlight < (node.connectionsFor() ?? 0)
-  return node.health.latencyMs * (1 + (hasFreeConnection ? fallbacksInFlight : inFlight) / node.weight)
+  const { latencyMs } = node.health
+  const perReadMs = isFull(node) ? latencyMs : Math.min(latencyMs, MAX_CROWDING_MS)
+  return latencyMs + (perReadMs * (hasFreeConnection ? fallbacksInFlight : inFlight)) / node.weight
 }

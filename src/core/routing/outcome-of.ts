@@ -5,7 +5,7 @@ import type { Events } from '../events/events.js'
 import type { FallbackReason, Outcome } from '../events/outcome.js'
 import type { Precaution, PrimaryReason } from '../events/primary-reason.js'
 import type { Node } from '../node/node.js'
-import { isLeftMeanwhile } from './fence.js'
+import { type Fence, isLeftMeanwhile } from './fence.js'
 import { type Rung, rulesOf } from './ladder.js'
 import { isTooOld } from './pick-replica.js'
 import { usesOnlyPrimary } from './primary.js'
@@ -32,7 +32,7 @@ export function outcomeOf(walk: Walk, node: Node | undefined, rung: Rung, cluste
     node: node?.id ?? SESSION_CACHE,
     rung: reportedRungName(walk, node, rung, cluster),
     fallback,
-    reason: node?.role === 'primary' ? (walk.primaryReason ?? reasonIn(cluster, fallback)) : undefined,
+    reason: node?.role === 'primary' ? (walk.primaryReason ?? reasonIn(cluster, fence, fallback)) : undefined,
     wait: walk.wait,
     waitedMs: walk.waitedMs,
     guarantee: rung.fenced && !mayLackWrites && guarantee !== undefined ? guarantee : 'eventual',
@@ -68,7 +68,9 @@ export function primaryReasonFor(fallback: FallbackReason | undefined): PrimaryR
   return fallback === 'needs-primary' ? 'primary-only' : fallback === 'no-replica' ? fallback : 'behind'
 }
 
-function reasonIn({ nodes }: Cluster, fallback: FallbackReason | undefined): PrimaryReason {
+function reasonIn({ nodes }: Cluster, fence: Fence, fallback: FallbackReason | undefined): PrimaryReason {
+  if (fallback === undefined && fence.kind === 'primary' && fence.because === 'quicker') return 'long-chain'
+
   const isMisled =
     fallback === 'no-replica' && nodes.some(({ balanced, usable, role }) => balanced && usable && role === 'primary')
   return isMisled ? 'replica-promoted' : primaryReasonFor(fallback)

@@ -12,7 +12,9 @@
  * more than twice its time on a plain pool. A long chain therefore spends at most half of the rest of its time on both together,
  * and its other reads go to the primary without asking. Slower reads, or other work between them, never reach that limit.
  *
- * **Who has one.** Each request, session or client of the proxy. All other reads of the process share one, because nothing shows
+ * **A costly read may wait longer,** for half of its own duration (`read-cost.ts`). That time does not refill the allowance too.
+ *
+ * **Who has one.** Each HTTP request, session or client of the proxy. All other reads of the process share one, because nothing shows
  * which of them follow each other. Concurrent waits count once, so the limit holds for any chain among them.
  */
 import type { Clock } from '../support/clock.js'
@@ -34,6 +36,7 @@ class Balance {
   #leftMs = LATEST_WAIT_MS
   #countedAt = Number.NEGATIVE_INFINITY
   #users = 0
+  #refillsFrom = Number.NEGATIVE_INFINITY
 
   constructor(refill: number) {
     this.#refill = refill
@@ -46,7 +49,8 @@ class Balance {
   /** A late timer leaves a debt. It is limited, because a stalled process has not been waiting for a server. */
   leftMs(now: number): number {
     const passedMs = now - this.#countedAt
-    const leftMs = this.#users > 0 ? this.#leftMs - passedMs : this.#leftMs + passedMs * this.#refill
+    const refillMs = Math.max(0, Math.min(passedMs, now - this.#refillsFrom))
+    const leftMs = this.#users > 0 ? this.#leftMs - passedMs : this.#leftMs + refillMs * this.#refill
     this.#leftMs = Math.max(-LATEST_WAIT_MS, Math.min(LATEST_WAIT_MS, leftMs))
     this.#countedAt = now
     return this.#leftMs
@@ -64,6 +68,10 @@ class Balance {
 
   spend(ms: number): void {
     this.#leftMs -= ms
+  }
+
+  refillFrom(time: number): void {
+    this.#refillsFrom = Math.max(this.#refillsFrom, time)
   }
 }
 
@@ -88,6 +96,11 @@ export class WaitAllowance {
   end(now: number): void {
     this.#forWaits.end(now)
     this.#forAllDelays.end(now)
+  }
+
+  /** The time from `since` on refills nothing for `durationMs`. */
+  skipRefill(since: number, durationMs: number): void {
+    this.#forWaits.refillFrom(since + durationMs)
   }
 
   /** For a dry run: counts a wait that has not happened. Returns false, and counts nothing, if the allowance lacks that time. */

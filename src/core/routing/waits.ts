@@ -6,11 +6,13 @@ import type { WaitingRoom, Woken } from '../cluster/waiting-room.js'
 import type { Leave } from '../fairness/fair-queue.js'
 import type { Node } from '../node/node.js'
 import type { Clock } from '../support/clock.js'
+import type { IncomingRequests } from '../support/incoming-requests.js'
 import { MAX_TIMER_MS } from '../support/kinds.js'
 import { entriesOf, opens } from './fence.js'
 import { type Rung, rulesOf, type Turn, type Wait } from './ladder.js'
 import { isFull } from './moves.js'
 import { isReadable } from './pick-replica.js'
+import { WAIT_SHARE } from './read-cost.js'
 import { type PrimarySlots, queuesInPool } from './slots.js'
 import type { Stop } from './stop.js'
 import { WaitAllowance, whileWaiting } from './wait-allowance.js'
@@ -19,6 +21,8 @@ import { MAX_REROUTES, type ReadRequest, type Requester, type Walk } from './wal
 /** Without a reason, `abort()` builds an error with a stack, which nobody would see. */
 const WAIT_ENDED = 'the wait has ended'
 
+const newAllowance = () => new WaitAllowance()
+
 export class Waits {
   readonly #cluster: Cluster
   readonly #waitingRoom: WaitingRoom
@@ -26,13 +30,16 @@ export class Waits {
   readonly #primarySlots: PrimarySlots
   /** When each read that waits for a slot or a connection on the primary began to wait. The earliest comes first. */
   readonly #waitingSince = new Map<Walk, number>()
+  readonly #requests: IncomingRequests
+  readonly #allowancesOfRequests = new WeakMap<object, WaitAllowance>()
   readonly #sharedAllowance = new WaitAllowance()
 
-  constructor(cluster: Cluster, waitingRoom: WaitingRoom, clock: Clock, primarySlots: PrimarySlots) {
+  constructor(cluster: Cluster, waitingRoom: WaitingRoom, clock: Clock, primarySlots: PrimarySlots, requests: IncomingRequests) {
     this.#cluster = cluster
     this.#waitingRoom = waitingRoom
     this.#clock = clock
     this.#primarySlots = primarySlots
+    this.#requests = requests
   }
 
   /** How many waits there are for a replica, or for the primary. */
@@ -46,9 +53,13 @@ export class Waits {
     return since === undefined ? 0 : this.#clock.now() - since
   }
 
-  /** What the waits of this requester's reads with the guarantee `latest` count against. */
+  /** What the waits of this requester's reads with the guarantee `latest` count against. Call it in the read's context. */
   allowanceOf(requester: Requester | undefined): WaitAllowance {
-    if (requester === undefined) return this.#sharedAllowance
+    if (requester === undefined) {
+      const request = this.#requests.current()
+      return request === undefined ? this.#sharedAllowance : this.#allowancesOfRequests.getOrInsertComputed(request, newAllowance)
+    }
+
     requester.waitAllowance ??= new WaitAllowance()
     return requester.waitAllowance
   }
@@ -89,8 +100,9 @@ export class Waits {
     return primary !== undefined && isFull(primary) && (request.guarantee === 'latest' || queuesInPool(request))
   }
 
-  allowanceFor({ guarantee, requester }: ReadRequest): WaitAllowance | undefined {
-    return guarantee === 'latest' ? this.allowanceOf(requester) : undefined
+  /** How long a read with the guarantee `latest` may wait for a replica, although the primary would be quicker. */
+  allowedMs({ guarantee, requester, cost }: ReadRequest, now: number): number | undefined {
+    return guarantee === 'latest' ? this.allowanceOf(requester).leftMs(now) + (cost?.waitMs ?? 0) : undefined
   }
 
   /**
@@ -106,15 +118,32 @@ export class Waits {
     const isUnbounded = step.kind === 'turn' && outwaitsLimit(walk, rung)
     const leftMs = isUnbounded ? MAX_TIMER_MS : walk.deadlineOf(rung, step.kind, startedAt + step.budgetMs) - startedAt
 
-    const { request } = walk
     const woken = await (step.kind === 'wait'
-      ? whileWaiting(this.allowanceFor(request), this.#clock, this.#waitForReplica(request, leftMs, request.signal, step.target))
+      ? this.#waitWithin(walk, leftMs, step.target)
       : this.#waitForSlotOrReplica(walk, step, Math.min(leftMs, this.#slotLimitMs(rung) - walk.slotWaitMs)))
 
     if (step.kind === 'turn') walk.slotWaitMs += this.#clock.now() - startedAt
     walk.waitedMs += this.#clock.now() - startedAt
     this.#setRungAfterWait(walk, rung, step, woken)
     return next()
+  }
+
+  /** With `latest`, the time that the read's own cost allows comes first. Only the rest of the wait uses up its allowance. */
+  async #waitWithin({ request, waitedMs }: Walk, leftMs: number, target: Target | undefined): Promise<Woken> {
+    const wait = (ms: number) => this.#waitForReplica(request, ms, request.signal, target)
+    if (request.guarantee !== 'latest') return wait(leftMs)
+
+    const allowance = this.allowanceOf(request.requester)
+    const ownMs = Math.max(0, Math.min(leftMs, (request.cost?.waitMs ?? 0) - waitedMs))
+    if (ownMs > 0) {
+      const startedAt = this.#clock.now()
+      const woken = await wait(ownMs)
+      const tookMs = this.#clock.now() - startedAt
+      // Neither this wait nor the part of the run that has earned it may earn a second one.
+      allowance.skipRefill(startedAt, tookMs + tookMs / WAIT_SHARE)
+      if (woken === 'caught-up') return woken
+    }
+    return whileWaiting(allowance, this.#clock, wait(leftMs - ownMs))
   }
 
   /**
