@@ -112,3 +112,29 @@ test('each HTTP request has an allowance of its own, without the middleware', as
     expect(onPrimary()).toBe(afterJob)
   }
 })
+
+test.each([
+  [300, 30],
+  [300, 100],
+  [300, 250],
+  [60, 100],
+])('a dry run predicts where a read of %i ms runs at %i ms of lag, among cheap ones', async (durationMs, lagMs) => {
+  const offloadedReports = async (useReplicas: boolean) => {
+    const { db, statement, repeat, browse } = await worldAt(lagMs, { useReplicas, name: String(useReplicas) })
+    const report = statement(durationMs)
+    await repeat(5, report)
+
+    const reasons = []
+    while (reasons.length < 10) {
+      await browse(3)
+      const session = db.session()
+      await repeat(1, () => report(session))
+      reasons.push(session.lastOutcome?.reason)
+    }
+    return reasons.filter(reason => reason !== 'behind').length
+  }
+
+  const expected = lagMs < durationMs / 2 ? 10 : 0
+  for (const useReplicas of [true, false])
+    expect(Math.abs((await offloadedReports(useReplicas)) - expected)).toBeLessThanOrEqual(1)
+})

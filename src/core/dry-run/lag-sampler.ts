@@ -9,7 +9,8 @@
  * has that position. The lag exceeds the last delay at which all of them lacked it.
  *
  * **With `latest`,** the moment matters too, because reads often follow a commit closely. So a few random reads per second poll
- * the primary, and measure how long they would have waited. The other reads take the last such result for their own.
+ * the primary, and measure how long they would have waited. The other reads take the last such result for their own. A sample
+ * lasts as long as the costliest read so far may wait (`routing/read-cost.ts`), and ends as soon as a replica has the position.
  */
 import type { Cluster } from '../cluster/cluster.js'
 import type { Monitor } from '../cluster/monitor.js'
@@ -26,6 +27,8 @@ const MAX_DELAY_MS = 500
 const DELAYS_MS = [LATEST_WAIT_MS, 100, 200, MAX_DELAY_MS]
 /** A read waits only if the poll that ends its wait is also expected within {@link LATEST_WAIT_MS}. */
 const LATEST_DELAYS_MS = [0, 2, 4, 6, 8]
+/** Beyond those, each delay is this much longer than the one before. */
+const DELAY_GROWTH = 1.3
 const SAMPLED_READS_PER_SECOND = 4
 
 export interface LagSamplerParts {
@@ -44,6 +47,7 @@ export class LagSampler {
   #lastMs = 0
   #previousMs = 0
   #latestWaitMs = 0
+  #latestDelaysMs: readonly number[] = LATEST_DELAYS_MS
   /** The number of reads with `latest` in about the last second. Each counts less as it ages. */
   #recentReads = 0
   #lastReadAt = Number.NEGATIVE_INFINITY
@@ -62,9 +66,11 @@ export class LagSampler {
     return Math.min(this.#lastMs, this.#previousMs)
   }
 
-  /** Call it once for a read with `latest`. Returns how long that read would probably wait for a replica. */
-  drawLatestWaitMs(): number {
+  /** Call it once for a read with `latest`, with the wait that its cost allows. Returns how long it would probably wait. */
+  drawLatestWaitMs(ownWaitMs: number): number {
     const { clock, cluster, monitor } = this.#parts
+    this.#extendDelays(ownWaitMs + LATEST_DELAYS_MS.at(-1)!)
+
     const now = clock.now()
     this.#recentReads = this.#recentReads * Math.exp((this.#lastReadAt - now) / 1_000) + 1
     this.#lastReadAt = now
@@ -84,6 +90,11 @@ export class LagSampler {
     this.#state = 'closed'
     this.#unsubscribe()
     for (const timer of this.#timers) timer.cancel()
+  }
+
+  #extendDelays(longestMs: number): void {
+    const nextMs = () => Math.ceil(this.#latestDelaysMs.at(-1)! * DELAY_GROWTH)
+    while (nextMs() <= longestMs) this.#latestDelaysMs = [...this.#latestDelaysMs, nextMs()]
   }
 
   async #sample(primary: Node): Promise<void> {
@@ -111,8 +122,9 @@ export class LagSampler {
     const position = this.#replicablePosition(primary)
     if (position === undefined || this.#state === 'closed') return
 
-    const missed = await this.#countMisses(position, LATEST_DELAYS_MS)
-    this.#latestWaitMs = LATEST_DELAYS_MS[missed] ?? Number.POSITIVE_INFINITY
+    const delaysMs = this.#latestDelaysMs
+    const missed = await this.#countMisses(position, delaysMs)
+    this.#latestWaitMs = delaysMs[missed] ?? Number.POSITIVE_INFINITY
   }
 
   /** At how many of the delays, from the first on, every replica still lacks `position`. */

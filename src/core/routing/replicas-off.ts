@@ -11,7 +11,7 @@ import type { ReadRequest } from './walk.js'
 /** See `LagSampler`. */
 export interface SampledLag {
   readonly lagMs: number
-  drawLatestWaitMs(): number
+  drawLatestWaitMs(ownWaitMs: number): number
 }
 
 const NO_LAG: SampledLag = Object.freeze({ lagMs: 0, drawLatestWaitMs: () => 0 })
@@ -33,13 +33,15 @@ export function reasonWithoutReplicas(request: ReadRequest, router: Router, comm
   if (ladder.every(usesOnlyPrimary)) return 'requested'
 
   if (fence.isLatest) {
-    const maxLagMs = guarantee === 'commit-wait' ? commitWaitMs : LATEST_WAIT_MS
+    const ownWaitMs = request.cost?.waitMs ?? 0
+    const maxLagMs = guarantee === 'commit-wait' ? commitWaitMs : LATEST_WAIT_MS + ownWaitMs
     // Not by `replay.lagMs`, which includes an open transaction's unflushed WAL. A real read would have that flushed at once.
     if (replicas.every(node => node.servers.behindMs > maxLagMs)) return 'behind'
     if (guarantee === 'commit-wait') return sampled.lagMs > maxLagMs ? 'behind' : 'replicas-off'
-    return router.waits.allowanceOf(request.requester).spend(sampled.drawLatestWaitMs(), router.situation(request).now)
-      ? 'replicas-off'
-      : 'behind'
+
+    // As for a real read, only the wait beyond its own time uses up the allowance.
+    const restMs = Math.max(0, sampled.drawLatestWaitMs(ownWaitMs) - ownWaitMs)
+    return router.waits.allowanceOf(request.requester).spend(restMs, router.situation(request).now) ? 'replicas-off' : 'behind'
   }
 
   // As for a real read. Otherwise a replica would seem to lack each write until its next regular poll.
