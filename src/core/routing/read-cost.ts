@@ -20,6 +20,8 @@ const MIN_STEP_MS = 2
 const STEP_SHARE = 0.2
 /** After a watched run that was no slower than the estimate, the statement is not watched for this long. */
 const PAUSE_MS = 250
+/** A watched run that has not ended by then no longer keeps others from being watched. */
+const ABANDONED_MS = 600_000
 
 /** One execution of a statement. */
 export interface Run {
@@ -54,7 +56,7 @@ export class ReadCost {
     const mayRise = this.#lastMs > nextStepAfter(this.ms) && this.waitMs < MAX_WAIT_MS
     const dueAt = now + node.health.latencyMs
     const isWatched = mayRise && now >= this.#watchesFrom && Number.isFinite(dueAt)
-    if (isWatched) this.#watchesFrom = Number.POSITIVE_INFINITY
+    if (isWatched) this.#watchesFrom = now + ABANDONED_MS
     return new TimedRun(this, clock, dueAt, isWatched)
   }
 

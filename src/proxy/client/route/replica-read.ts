@@ -17,6 +17,7 @@ import type { ReadAnswer } from '../../../core/read/read-form.js'
 import { countFurtherRead } from '../../../core/read/read-on-primary.js'
 import type { Pass, Reading } from '../../../core/read/reading.js'
 import type { Fence } from '../../../core/routing/fence.js'
+import { ReadCost, type Run } from '../../../core/routing/read-cost.js'
 import { Reroute } from '../../../core/routing/reroute.js'
 import type { Source } from '../../../core/session/bookmark.js'
 import { codeOf, isCatalogError } from '../../../engines/postgres/driver/driver-errors.js'
@@ -60,6 +61,7 @@ export class ReplicaRead {
   /** Set while a long answer flows to the client. */
   #stream: Use<SocketLease> | undefined
   #onAnswered: (() => void) | undefined
+  #run: Run | undefined
   #releaseSlot: (() => void) | undefined
   #failure: string | undefined
   /** To be logged if the primary succeeds. */
@@ -86,6 +88,7 @@ export class ReplicaRead {
       isUncounted,
       requester: client.bookmarks.own,
       statement: isUncounted ? undefined : () => statementKey(this.request),
+      cost: costOf(this.request),
       onMoved: releaseSlot => (this.#releaseSlot = releaseSlot),
       tables: client.state.catalog.hasMarks ? () => tablesOf(this.request, client) : undefined,
       bookmark: client.bookmarks.of(this.#scope),
@@ -189,7 +192,7 @@ export class ReplicaRead {
     // This position includes every write of the tokens that is not lost.
     const captured = await (form === 'settling' ? this.client.context.database.executor.positions.latest() : undefined)
     await this.#reading.untilVerdict(NOT_SERVED)
-    this.#onAnswered = this.#reading.time()
+    this.#startTiming()
     this.#accept({ result: undefined, captured })
   }
 
@@ -231,9 +234,15 @@ export class ReplicaRead {
     this.client.context.lockWaits.watch(connection.node)
     this.#checked = checked
     this.#sentAt = this.client.context.database.clock.now()
-    this.#onAnswered = this.#reading.time()
+    this.#startTiming()
     this.#answer = new ReplicaAnswer(this, connection)
     this.#answer.send()
+  }
+
+  #startTiming(): void {
+    this.#run?.end(false)
+    this.#run = this.#reading.beginRun()
+    this.#onAnswered = this.#reading.time()
   }
 
   #handleAnswer(answer: ReplicaAnswer): void {
@@ -307,6 +316,8 @@ export class ReplicaRead {
     let reads = 0
     for (const step of this.request) if (startsStatement(step)) reads += step.shape!.statements.length
     for (; reads > 1; reads--) countFurtherRead(cluster, outcome)
+    // The rest of a long answer depends on how fast the client reads.
+    this.#run?.end(!answer.hasError)
     answer.forward()
     if (answer.isWhole) this.#finish(answer)
     else {
@@ -343,6 +354,7 @@ export class ReplicaRead {
     const isCounted = outcome !== undefined
     const { replicaErrors } = this.client.context.database.executor
     const onEnd = (isAnswered: boolean, hasError = true) => {
+      this.#run?.end(isAnswered && !hasError)
       if (isAnswered) this.#onAnswered?.()
       if (isAnswered && !hasError && this.#primaryRetry) replicaErrors.logSuccess(this.#primaryRetry)
       this.#releaseSlot?.()
@@ -353,8 +365,15 @@ export class ReplicaRead {
 
   #leave(): void {
     if (this.#answer === undefined) return
+    this.#run?.end(false)
     this.#onAnswered?.()
     this.#answer.leave()
     this.#answer = this.#onAnswered = undefined
   }
+}
+
+/** `undefined` unless the request runs exactly one text that reads, because the time of several belongs to none of them. */
+function costOf(request: Request): ReadCost | undefined {
+  const [only, other] = request.filter(step => startsStatement(step) && step.shape!.statements.length > 0)
+  return only === undefined || other !== undefined ? undefined : ReadCost.of(only.shape!)
 }
