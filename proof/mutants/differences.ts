@@ -16,7 +16,7 @@ export const DIFFERENCE_MUTANTS: readonly SourceMutant[] = [
   ]),
   ...mutantsOf('src/engines/mysql/send/zone-reads.ts', [
     ['zones-not-compared', 'if (statement.convertsTime) return true', '', ZONES],
-    ['view-hides-zone', 'this.#namesView(statement))', 'false)', ZONES],
+    ['view-hides-zone', 'this.#convertsInView(statement))', 'false)', ZONES],
   ]),
   ...mutantsOf('src/engines/mysql/connections/note-rows.ts', [
     ['errant-server-behind-address', 'errantOrigins(executed, ofPrimary).length === 0', 'true', ERRANT],

@@ -1,3 +1,4 @@
+import { DEPENDENCY_MUTANTS } from './dependencies.js'
 import { DIFFERENCE_MUTANTS } from './differences.js'
 import { IDLE_CONNECTION_MUTANTS } from './idle-connections.js'
 import { IN_SYNC_MUTANTS } from './in-sync.js'
@@ -24,6 +25,7 @@ import { WITH_OPTIONS_MUTANTS } from './with-options.js'
 
 export const MUTANTS: readonly SourceMutant[] = [
   ...DIFFERENCE_MUTANTS,
+  ...DEPENDENCY_MUTANTS,
   ...IDLE_CONNECTION_MUTANTS,
   ...IN_SYNC_MUTANTS,
   ...INTERRUPTION_MUTANTS,

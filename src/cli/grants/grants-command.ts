@@ -8,7 +8,8 @@ const ON_MYSQL = 'On MySQL, run GRANT REPLICATION CLIENT ON *.* TO app instead; 
 
 const HELP = `Prints the SQL that grants the privileges Tidemark needs on PostgreSQL, and no other privileges.
 ${ON_MYSQL}.
-On both, also run GRANT TRIGGER ON your_database.* TO app, or every write is followed by a connection reset.
+On both, also run GRANT TRIGGER, SHOW VIEW ON your_database.* TO app. Otherwise every write is followed by a connection reset,
+and the primary serves all views.
 
 Usage: tidemark grants [--tables] [--auth-query] ROLE…
        tidemark grants app | psql -v ON_ERROR_STOP=1 postgres://postgres@db-1/app

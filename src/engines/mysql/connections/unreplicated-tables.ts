@@ -37,7 +37,12 @@ const FIRST_AWAITED_MS = 1_000
 /** With more words of unlogged writes, every table counts. */
 const MAX_WORDS = 10_000
 
-type Context = Pick<CodeWatchContext, 'onPrimary'> & { readonly clock: Clock; readonly log: OperatorLog }
+type Context = Pick<CodeWatchContext, 'onPrimary'> & {
+  readonly clock: Clock
+  readonly log: OperatorLog
+  /** Receives the names of all views, since the first read waits only for this list. */
+  readonly views: Set<string>
+}
 
 export class UnreplicatedTables {
   /** What would show the filters that a node has hidden. */
@@ -46,7 +51,6 @@ export class UnreplicatedTables {
   readonly #filters = new Map<string, Filter>()
   readonly #unlogged = new Set<string>()
   readonly #names = new Set<string>()
-  readonly #views = new Set<string>()
   /** The nodes and roles for which some user was shown the filters. */
   readonly #shown = new Set<string>()
   readonly #hiding = new WeakSet<Node>()
@@ -83,11 +87,6 @@ export class UnreplicatedTables {
   areReadBy({ words }: Statement): boolean {
     if (!this.exist) return false
     return this.#isAnyTable || (words?.some(word => this.#names.has(word)) ?? true)
-  }
-
-  /** Whether the statement names a view of any list so far. */
-  namesView({ words }: Statement): boolean {
-    return this.#views.size > 0 && (words?.some(word => this.#views.has(word)) ?? true)
   }
 
   /** Whether the node has shown its filters to none of our users, so that replicas may lack any table. */
@@ -193,7 +192,7 @@ export class UnreplicatedTables {
 
     const hasTables = this.#names.size > 0
     for (const { db, name } of tables.filter(({ is_view }) => isOn(is_view))) {
-      this.#views.add(name!.toLowerCase())
+      this.#context.views.add(name!.toLowerCase())
       // The view may read a table that the user does not see.
       if (hasTables || filterOf(db!) !== undefined) this.#names.add(name!.toLowerCase())
     }

@@ -12,11 +12,11 @@ export function beginningOnPrimary(classified: Classified): Classified {
 
 export class ZoneReads {
   readonly #zones: TimeZones
-  readonly #namesView: (statement: Statement) => boolean
+  readonly #convertsInView: (statement: Statement) => boolean
 
-  constructor(zones: TimeZones, namesView: (statement: Statement) => boolean) {
+  constructor(zones: TimeZones, convertsInView: (statement: Statement) => boolean) {
     this.#zones = zones
-    this.#namesView = namesView
+    this.#convertsInView = convertsInView
   }
 
   /** Returns a promise if the statement should wait for the servers' zones. It never rejects. */
@@ -38,11 +38,11 @@ export class ZoneReads {
     return { ...classified, standby: false, forced: false, isUnreplicated, reason: OTHER_ZONES }
   }
 
-  /** Most views and transactions convert nothing, so the application can still choose a replica for them. */
+  /** Most transactions, and views whose definitions are hidden, convert nothing. So the application can still choose a replica for them. */
   #mayConvert(statement: Statement, options: StatementOptions | undefined): boolean {
     if (statement.convertsTime) return true
 
     const isChosen = options?.side === 'replica' || (options?.on ?? statement.hint) === 'replica'
-    return !isChosen && (statement.kind === 'begin' || this.#namesView(statement))
+    return !isChosen && (statement.kind === 'begin' || this.#convertsInView(statement))
   }
 }

@@ -18,6 +18,8 @@ export interface Classified {
   readonly forced: boolean
   /** See `SqlClassified`. */
   readonly usesClock: boolean
+  /** Whether the definition of a view that it names has not been read yet. Default false. */
+  readonly isPending?: boolean
   /** Whether it may read a table that replicas lack rows of. Default false. */
   readonly isUnreplicated?: boolean
   /** See `SqlClassified`. */
