@@ -4,6 +4,7 @@ import { pageFile } from './page-file.js'
 const TYPES: Readonly<Record<string, string>> = Object.freeze({
   'index.html': 'text/html; charset=utf-8',
   'app.js': 'text/javascript; charset=utf-8',
+  'stream.js': 'text/javascript; charset=utf-8',
   'style.css': 'text/css; charset=utf-8',
   'icon.svg': 'image/svg+xml',
   'uplot.js': 'text/javascript; charset=utf-8',

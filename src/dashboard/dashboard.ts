@@ -29,7 +29,7 @@ export interface DashboardOptions {
    * Default: none.
    */
   readonly budget?: ShownBudget
-  /** The maximum number of open dashboard pages. Further pages get status 503. Default 50. */
+  /** The maximum number of browsers that have the dashboard open. Further ones get status 503. Default 50. */
   readonly maxClients?: number
   /** The source of time and timers, which tests can replace with a virtual one. Default: the system clock. */
   readonly clock?: Clock

@@ -57,6 +57,16 @@ export interface State extends BudgetState {
   readonly rejected: readonly Incident[]
 }
 
+const REJECTIONS: Readonly<Record<Events['tidemark:token-rejected']['reason'], string>> = {
+  malformed: 'it is no token, or was cut off on its way',
+  oversized: 'it is longer than any token can be',
+  'unsupported-version': 'a newer release of Tidemark issued it',
+  'unknown-key': 'it was signed with a secret that this process does not have',
+  'bad-signature': 'it was altered after it was signed',
+  'other-user': 'it belongs to another user, as after a new login in the same browser',
+  'from-the-future': 'the clock of the host that issued it is ahead. It is still honored',
+}
+
 const EVERY_MS = 1_000
 /** Ten minutes: how far back the charts of a newly opened page reach. */
 const MAX_POINTS = 600
@@ -113,7 +123,8 @@ export class Live {
       'tidemark:possibly-lost': ({ position, verdict }: Events['tidemark:possibly-lost']) =>
         keep(this.#lost, { position, verdict, message: `${readablePosition(position)}: ${verdict}` }),
       'tidemark:failover-loss': loss => keep(this.#lost, { verdict: loss.verdict, message: describeLoss(loss) }),
-      'tidemark:token-rejected': ({ reason }: Events['tidemark:token-rejected']) => keep(this.#rejected, { reason }),
+      'tidemark:token-rejected': ({ reason }: Events['tidemark:token-rejected']) =>
+        keep(this.#rejected, { reason, message: `${reason}: ${REJECTIONS[reason]}` }),
     })
 
     const again = () => {

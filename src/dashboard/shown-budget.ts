@@ -6,7 +6,12 @@ export interface ShownBudget {
   /** The alerts that are firing. */
   readonly alerts: readonly { readonly severity: string; readonly message: string }[]
   /** For each objective: the burn rates over 5 minutes, 1 hour and 6 hours, and the share of the budget that is left. */
-  status(): readonly { readonly name: string; readonly burns: readonly (number | undefined)[]; readonly left: number }[]
+  status(): readonly {
+    readonly name: string
+    readonly meaning?: string
+    readonly burns: readonly (number | undefined)[]
+    readonly left: number
+  }[]
 }
 
 export const BUDGET: Kind = {
@@ -17,13 +22,21 @@ export const BUDGET: Kind = {
 /** The budget's part of the page's state. Both lists are empty without a budget. */
 export interface BudgetState {
   readonly alerts: ShownBudget['alerts']
-  readonly budgets: readonly { readonly objective: string; readonly burns: readonly (number | null)[]; readonly left: number }[]
+  readonly budgets: readonly {
+    readonly objective: string
+    readonly meaning: string | undefined
+    readonly burns: readonly (number | null)[]
+    readonly left: number
+  }[]
 }
 
 export function budgetState(budget: ShownBudget | undefined): BudgetState {
   return {
     alerts: budget?.alerts.map(({ severity, message }) => ({ severity, message })) ?? [],
     budgets:
-      budget?.status().map(({ name, burns, left }) => ({ objective: name, burns: burns.map(burn => burn ?? null), left })) ?? [],
+      budget
+        ?.status()
+        .map(({ name, meaning, burns, left }) => ({ objective: name, meaning, burns: burns.map(burn => burn ?? null), left })) ??
+      [],
   }
 }

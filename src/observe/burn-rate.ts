@@ -31,9 +31,9 @@ export const CONDITIONS: readonly Condition[] = Object.freeze([
 ])
 
 /** Of the threshold, under which the short window has to stay… */
-const RELEASE = 0.8
+export const RELEASE = 0.8
 /** …for this long. */
-const HOLD_MS = 2 * MINUTE
+export const HOLD_MS = 2 * MINUTE
 const BUCKET_MS = 30_000
 /** The period that the conditions' numbers are made for. */
 const PERIOD_MS = 72 * HOUR

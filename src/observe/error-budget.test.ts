@@ -55,6 +55,20 @@ describe('an error budget', () => {
     publish('tidemark:canary', () => ({ db: 'shop', path: 'replica', violated: false, waitedMs: 0, ...over }))
   const shown = () => alerts.map(({ name, state, severity }) => `${name} ${state} ${severity}`)
 
+  test('an alert whose figures have fallen below its threshold says when it ends', async () => {
+    for (let at = 0; at < 200; at++) read({ waitedMs: 50 })
+    budget.look()
+    expect(budget.alerts[0]!.message).toMatch(
+      /by reads that waited over 20 ms for replication \(the alert's threshold is 14.4×\)$/,
+    )
+
+    for (let at = 0; at < 5_000; at++) read()
+    budget.look()
+    expect(budget.alerts[0]!.message).toMatch(
+      /burns 3.8× .* had reached the threshold of 14.4×, and the alert ends once .* below 11.5× for 2 min$/,
+    )
+  })
+
   test('one violation among thousands of canaries is a page, and no read of another database counts', async () => {
     for (let at = 0; at < 1_000; at++) canary()
     canary({ db: 'blog', violated: true })

@@ -10,7 +10,7 @@ import { type Clock, systemClock, type Timer } from '../core/support/clock.js'
 import { Hysteresis } from '../core/support/hysteresis.js'
 import { CALLBACK, CLOCK, MAX_TIMER_MS, number, object } from '../core/support/kinds.js'
 import { checkOptions, type Kind, type Kinds, withDefaults } from '../core/support/options.js'
-import { type Burn, BurnRate, type Severity } from './burn-rate.js'
+import { type Burn, BurnRate, HOLD_MS, RELEASE, type Severity } from './burn-rate.js'
 
 /** The service level objectives for reads. */
 export interface Objective {
@@ -81,6 +81,8 @@ const OBJECTIVE: Kinds<Objective> = {
 /** The state of one objective's error budget. */
 export interface BudgetStatus {
   readonly name: AlertName
+  /** The bad events, in words. */
+  readonly meaning: string
   /** The fraction of events that may be bad. */
   readonly budget: number
   /** The burn rates over 5 minutes, 1 hour and 6 hours, as multiples of the allowed rate. `undefined` if there were no events. */
@@ -166,6 +168,7 @@ export class ErrorBudget {
     const now = this.#clock.now()
     return [...this.#rates].map(([name, rate]) => ({
       name,
+      meaning: this.#meaningOf(name),
       budget: rate.budget,
       burns: BURN_WINDOWS_MS.map(windowMs => rate.over(windowMs, now)),
       left: rate.left(now),
@@ -175,7 +178,8 @@ export class ErrorBudget {
   /** Checks the objective now, without waiting for `everyMs`. */
   look(): void {
     const now = this.#clock.now()
-    for (const [name, rate] of this.#rates) this.#settle(name, rate.look(now), burn => describeBurn(name, burn))
+    for (const [name, rate] of this.#rates)
+      this.#settle(name, rate.look(now), burn => describeBurn(name, this.#meaningOf(name), burn))
 
     const nodes = this.#db.status()
     this.#lookAtRegions(nodes, now)
@@ -190,6 +194,12 @@ export class ErrorBudget {
 
   [Symbol.dispose](): void {
     this.close()
+  }
+
+  #meaningOf(name: AlertName): string {
+    if (name === 'violations') return 'canary reads that missed their own write'
+    if (name === 'addedLatency') return `reads that waited over ${this.objective.addedLatencyP99Ms} ms for replication`
+    return 'reads that failed or fell back, because no replica qualified'
   }
 
   #settle(name: AlertName, burn: Burn | undefined, describe: (burn: Burn) => string): void {
@@ -271,9 +281,13 @@ function remoteRegionAlert(db: string, { from, lagMs, reachable }: RegionLag, ra
   return { db, name: `regionLag from ${from}`, state: raised ? 'firing' : 'resolved', severity: 'page', message }
 }
 
-function describeBurn(name: AlertName, { longBurn, shortBurn, longMs, shortMs, threshold }: Burn): string {
+function describeBurn(name: AlertName, meaning: string, { longBurn, shortBurn, longMs, shortMs, threshold }: Burn): string {
   const over = `${longBurn.toFixed(1)}× over ${duration(longMs)}, ${shortBurn.toFixed(1)}× over ${duration(shortMs)}`
-  return `${name}: the error budget burns ${over} (the alert's threshold is ${threshold}×)`
+  const burns = `${name}: the error budget burns ${over}, by ${meaning}`
+  if (Math.min(longBurn, shortBurn) >= threshold) return `${burns} (the alert's threshold is ${threshold}×)`
+
+  const end = `the rate over ${duration(shortMs)} has stayed below ${(threshold * RELEASE).toFixed(1)}× for ${duration(HOLD_MS)}`
+  return `${burns}. Both rates had reached the threshold of ${threshold}×, and the alert ends once ${end}`
 }
 
 function duration(ms: number): string {

@@ -10,6 +10,7 @@ import { type Cluster, startCluster } from '../../src/testing/index.js'
 import { CompiledCli } from '../cli/compiled-cli.js'
 import { openWaiting, until } from '../support/database.js'
 import { inside } from '../support/inside.js'
+import { BEYOND_PATIENCE_MS, PATIENCE_MS } from '../support/patience.js'
 import { killPrimary } from '../support/promotion.js'
 import { whilePaused } from '../support/replicas.js'
 import { chromiumMissing, launch, type Served, serve } from './served-dashboard.js'
@@ -89,8 +90,12 @@ describe.skipIf(chromiumMissing !== undefined)(`in Chromium${title}`, () => {
       budget.look()
       await page.goto(withBudget.url)
       await page.locator('#alerts').waitFor()
-      expect(await text('#alerts')).toContain('page: violations: the error budget burns')
-      expect(await page.locator('#budgets tbody th').allInnerTexts()).toEqual(['violations', 'addedLatency', 'fallbackShare'])
+      expect(await text('#alerts')).toContain('Urgent. violations: the error budget burns')
+      expect(await page.locator('#budgets tbody th').allInnerTexts()).toEqual([
+        'violations: canary reads that missed their own write',
+        'addedLatency: reads that waited over 20 ms for replication',
+        expect.stringMatching(/^fallbackShare: reads that/),
+      ])
       expect(await page.title()).toMatch(/^⚠/)
       expect(wrong).toEqual([])
     } finally {
@@ -124,7 +129,7 @@ describe.skipIf(chromiumMissing !== undefined)(`in Chromium${title}`, () => {
     {
       useReplicas: true,
       expected:
-        /^Reads on replicas since this process started\s+Replicas served 75 % of 100 reads, and .* of the read time\.\s*$/,
+        /^Reads on replicas since the database was opened\s+Replicas served 75 % of 100 reads, and .* of the read time\.\s*$/,
     },
     {
       useReplicas: false,
@@ -183,7 +188,7 @@ describe.skipIf(chromiumMissing !== undefined)(`in Chromium${title}`, () => {
     for (let i = 0; i < 3; i++) await db.session().query('SELECT id AS hidden_name FROM notes /* tidemark: primary */')
     await db.pool.query('SELECT 1 AS hidden_name')
     await open()
-    await expect.poll(() => text('#reasons tbody')).toMatch(/requested: a hint.*\s+3\s+[\d.]+ %\s+no-session/)
+    await expect.poll(() => text('#reasons tbody')).toMatch(/requested: a hint.*\s+3\s+[\d.]+ %\s+[<>\d. ]+ %/)
     expect(await page.locator('#reasons meter').count()).toBe(2)
     const state = await page.evaluate<string>(
       "new Promise(resolve => new EventSource('events').addEventListener('state', event => resolve(event.data)))",
@@ -200,7 +205,7 @@ describe.skipIf(chromiumMissing !== undefined)(`in Chromium${title}`, () => {
     for (let i = 0; i < 20; i++) await db.session().query('SELECT 1')
     await expect.poll(reads).toBe(before + 20)
     db.session('made up')
-    await expect.poll(() => text('#rejected')).toContain('malformed')
+    await expect.poll(() => text('#rejected')).toContain('malformed: it is no token')
     publish('tidemark:warning', () => ({ db: db.name, message: HOSTILE }))
     await expect.poll(() => text('#warnings')).toContain(HOSTILE)
     const position = '7725432731323357623/1@29138512'
@@ -218,6 +223,34 @@ describe.skipIf(chromiumMissing !== undefined)(`in Chromium${title}`, () => {
       await cluster.resume('replica-2')
     }
     await page.locator('.node[data-node=far][data-state=ok]').waitFor()
+    expect(wrong).toEqual([])
+  })
+
+  test("many tabs share one stream, so they leave the browser's six connections to the application", {
+    timeout: BEYOND_PATIENCE_MS,
+  }, async () => {
+    await open({ viewport: { width: 320, height: 200 } })
+    const tabs = [page]
+    while (tabs.length < 6) {
+      const tab = await page.context().newPage()
+      await tab.goto(served.url)
+      await tab.locator('.node').first().waitFor()
+      tabs.push(tab)
+    }
+    const request = `fetch('icon.svg', { cache: 'no-store', signal: AbortSignal.timeout(${PATIENCE_MS}) })`
+    expect(await page.evaluate(`${request}.then(({ status }) => status)`)).toBe(200)
+
+    // The stream outlasts the tab that opened it.
+    await page.close()
+    publish('tidemark:warning', () => ({ db: db.name, message: 'for the other tabs' }))
+    await tabs.at(-1)!.getByText('for the other tabs').waitFor()
+  })
+
+  test('works in a browser without shared workers', async () => {
+    await open()
+    await page.addInitScript('delete globalThis.SharedWorker')
+    await page.reload()
+    await page.locator('.node').first().waitFor()
     expect(wrong).toEqual([])
   })
 

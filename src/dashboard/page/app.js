@@ -3,6 +3,7 @@
  * The dashboard's page: shows the state that the server sends every second. All data are inserted as text,
  * never as markup, because a node's name may contain anything.
  */
+import { follow } from './stream.js'
 
 /** The chart library. `index.html` loads it by a script of its own, `uplot.js`. */
 const uPlot = /** @type {any} */ (globalThis).uPlot
@@ -213,7 +214,7 @@ function describeOffload({ reads, replicaShare, replicaTimeShare }) {
 }
 
 const OFFLOAD_PERIODS = {
-  on: 'since this process started',
+  on: 'since the database was opened',
   'dry-run': 'since they were switched off: the primary serves every read',
   low: 'over the last minute, or the last 100 reads if those took longer',
 }
@@ -325,11 +326,11 @@ function showEvents(id, events, text, empty = 'none') {
 function showBudgets(budgets) {
   const rate = value => element('td', { class: 'n' }, value === null ? '–' : `${short.format(value)}×`)
   $('#budgets tbody').replaceChildren(
-    ...budgets.map(({ objective, burns, left }) =>
+    ...budgets.map(({ objective, meaning, burns, left }) =>
       element(
         'tr',
         {},
-        element('th', { scope: 'row' }, objective),
+        element('th', { scope: 'row' }, element('strong', {}, objective), meaning ? `: ${meaning}` : ''),
         ...burns.map(rate),
         element('td', { class: 'n', 'data-state': left < 0 ? 'bad' : '' }, share(left)),
       ),
@@ -338,11 +339,13 @@ function showBudgets(budgets) {
   $('#budget').hidden = budgets.length === 0
 }
 
+const SEVERITIES = { page: 'Urgent', ticket: 'Not urgent' }
+
 function showAlerts(alerts) {
   $('#alerts').hidden = alerts.length === 0
   $('#alerts ul').replaceChildren(
     ...alerts.map(({ severity, message }) =>
-      element('li', { 'data-severity': severity }, element('strong', {}, `${severity}: `), message),
+      element('li', { 'data-severity': severity }, element('strong', {}, `${SEVERITIES[severity] ?? severity}. `), message),
     ),
   )
 }
@@ -362,7 +365,7 @@ function show(state) {
   showAlerts(state.alerts)
   showEvents('#warnings', state.warnings, ({ message }) => message)
   showEvents('#lost', state.lost, ({ message }) => message, 'none that this process has seen')
-  showEvents('#rejected', state.rejected, ({ reason }) => reason)
+  showEvents('#rejected', state.rejected, ({ message }) => message)
 }
 
 /* ---- the connection ---- */
@@ -376,25 +379,13 @@ function connection(state, text) {
   shown.textContent = text
 }
 
-function connect() {
-  const source = new EventSource('events')
-  const heard = () => {
-    heardAt = Date.now()
-    connection('live', 'live')
-  }
-  source.addEventListener('history', event => {
-    points = JSON.parse(event.data)
-    heard()
-  })
-  source.addEventListener('state', event => {
-    heard()
-    show(JSON.parse(event.data))
-  })
-  source.onerror = () => {
-    connection('lost', 'connection lost, retrying…')
-    // The browser reconnects by itself, except after a response with an error status.
-    if (source.readyState === EventSource.CLOSED) setTimeout(connect, 2_000)
-  }
+function receive({ type, data }) {
+  if (type === 'lost') return connection('lost', 'connection lost, retrying…')
+
+  heardAt = Date.now()
+  connection('live', 'live')
+  if (type === 'history') points = JSON.parse(data)
+  else show(JSON.parse(data))
 }
 
 setInterval(() => {
@@ -446,4 +437,4 @@ addEventListener('resize', resize)
 matchMedia('(prefers-color-scheme: dark)').addEventListener('change', () => {
   for (const { plot } of charts.values()) plot.redraw()
 })
-connect()
+follow(receive)
