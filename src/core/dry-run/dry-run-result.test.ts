@@ -50,6 +50,7 @@ test('ranks the reasons and blames the statements by their time, not by their co
     details: [
       expect.stringMatching(/^1% of the reads, with 30% of the read time, needed .* mostly SELECT … FROM orders\./),
       expect.stringMatching(/^50% of the reads, with 10% of the read time, ran in transactions/),
+      expect.stringMatching(/^10% of the reads, with 0% of the read time, read no table/),
     ],
   })
 })

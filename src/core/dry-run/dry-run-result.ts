@@ -75,7 +75,8 @@ export function describeReasons({ reads, statements, guarantee, isProxy, remedie
   const described = reasonsByTime(reads).flatMap(({ reason, count }) => {
     const advice = reason === 'behind' && guarantee === 'latest' ? BEHIND_WITH_LATEST : ADVICE[reason]
     const weight = weights.onPrimary[reason] ?? 0
-    if (advice === undefined || weight < weights.total * MIN_REASON_SHARE) return []
+    const isRare = Math.max(count / reads.total, weight / weights.total) < MIN_REASON_SHARE
+    if (advice === undefined || isRare) return []
 
     // Without a usable replica, no statement is to blame.
     const ofReason = reason === 'no-replica' ? [] : statements.filter(statement => statement.reason === reason)
