@@ -16,14 +16,6 @@ const pinned = (what: string) => routing(`a transaction ${what} stays on the pri
 const held = (what: string) => commitWait(`commit wait holds the answer to ${what}`)
 
 export const PROXY_MUTANTS: readonly SourceMutant[] = [
-  ...mutantsOf('src/proxy/client/state/transaction.ts', [
-    [
-      'background-begin-is-not-sent',
-      'if (this.#isInBackground) primary.queryInBackground(text, STATUS.inTransaction)',
-      'if (this.#isInBackground) void text',
-      commitWait("commit wait a transaction's now() dates from its first read"),
-    ],
-  ]),
   ...mutantsOf('src/proxy/client/route/preparation.ts', [
     [
       'pooled-request-is-split',

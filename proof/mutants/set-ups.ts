@@ -3,14 +3,18 @@ import { mutantsOf, type SourceMutant } from './mutant.js'
 
 const unit = (name: string) => ['src/engines/sql/connections/repeated-set-up.test.ts', name] as const
 const lasting = (name: string) => ['test/rules/lasting-set-up.long.test.ts', name] as const
-const NOTIFIED = lasting('on PostgreSQL a notification during the reset arrives')
-const ONCE = lasting('its settings and listeners are restored')
+const noGap = (name: string) => lasting(`other sessions notice no gap in a setup's channels and locks, on PostgreSQL ${name}`)
+const NOTIFIED = noGap('a notification during the reset arrives, but none of a channel of the last user')
+const LOCKED = noGap('a migration waits for pg_advisory_lock_shared(9) until it is unlocked, but not for the locks of a user')
+const ONCE = lasting(
+  'a listener that runs once keeps its effects, on PostgreSQL its settings and listeners are restored, but it is not called again and writes no second row',
+)
 
 export const SET_UP_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/engines/postgres/server/reset-statements.ts', [['reset-drops-channels', '...listen,', '', NOTIFIED]]),
   ...mutantsOf('src/engines/postgres/connections/application/lasting-state.ts', [
     ['repeated-set-up-misses-notification', 'if (!STATES.get(connection)?.listen.length)', 'if (true)', NOTIFIED],
-    ['reset-lets-lock-go', "[takeAll(locks, 'xact_lock'), UNLOCK,", '[UNLOCK,', lasting('on PostgreSQL a migration waits for')],
+    ['reset-lets-lock-go', "[takeAll(locks, 'xact_lock'), UNLOCK,", '[UNLOCK,', LOCKED],
   ]),
   ...mutantsOf('src/engines/sql/connections/one-time-listeners.ts', [
     ['one-time-listener-writes-again', 'hasTemporary || MAY_LEAVE_STATE.test(text)', 'true', ONCE],

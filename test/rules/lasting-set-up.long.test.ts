@@ -47,12 +47,17 @@ describeRule('a listener that runs once keeps its effects', inSessionMode, serve
     const [db, id] = [await open(servers), newId()]
     const pool: EventEmitter = servers.engine === 'mysql' ? (db.pool as unknown as mysql.Pool).promise() : db.pool
     const [clients, heard] = [[], []] as [EventEmitter[], string[]]
+    const rows = () => servers.cluster.query('primary', `SELECT id FROM notes WHERE id = ${id}`)
     pool.once(event, client => {
       heard.push('called')
       client.on('ping', () => heard.push('ping'))
       client.query(`INSERT INTO notes VALUES (${id})`, () => client.query(set('acme'), () => {}))
     })
     ;(db.pool as EventEmitter).on(event, client => clients.push(client))
+
+    expect(await tenantOf(db)).toBe('acme')
+    expect(await rows()).toHaveLength(1)
+    await servers.cluster.query('primary', `DELETE FROM notes WHERE id = ${id}`)
 
     for (const other of ['ann', 'bob']) {
       await useAndReset(db.pool, servers, set(other))
@@ -61,7 +66,7 @@ describeRule('a listener that runs once keeps its effects', inSessionMode, serve
 
     clients.at(-1)!.emit('ping')
     expect(heard).toEqual(['called', 'ping'])
-    expect(await servers.cluster.query('primary', `SELECT id FROM notes WHERE id = ${id}`)).toHaveLength(1)
+    expect(await rows()).toEqual([])
   })
 
   test("the primary's connection gets its settings although a replica's was the first", async () => {
@@ -101,8 +106,14 @@ describeRule("other sessions notice no gap in a setup's channels and locks", onP
     await useAndReset(db.pool, servers, 'LISTEN own')
     await useAndReset(db.pool, servers, 'LISTEN own')
 
-    expect(calls).toBeGreaterThan(2)
-    await expect.poll(() => received).toEqual(Array.from({ length: calls - 1 }, (_, at) => String(at + 2)))
+    // No reset runs while the client is checked out, and notifications keep their order.
+    const client = await db.pool.connect()
+    const resets = calls - 1
+    await sender.query(`NOTIFY "New jobs", 'last'`)
+    await until(() => received.includes('last'), 'the last notification arrives').finally(() => client.release())
+
+    expect(received.length).toBeGreaterThan(2)
+    expect(received.slice(0, -1)).toEqual(Array.from({ length: resets }, (_, at) => String(at + 2)))
   })
 
   test.each([
