@@ -57,6 +57,8 @@ const OF_SCRIPT = {
   ],
 }
 
+const CHANGES_NOTHING = { postgres: "SET lock_timeout = '0s'", mysql: 'SET sql_safe_updates = OFF' }
+
 type Send = (text: string) => Promise<unknown>
 
 function pathsOf(servers: Servers): Record<string, (logger: object) => Promise<Send>> {
@@ -121,7 +123,7 @@ function testLoneStatements(servers: Servers): void {
     const send = await open({ warn: (line: string) => lines.push(line) })
 
     for (const text of REFUSED[engine]) await expect(send(text), text).rejects.toMatchObject(REFUSAL)
-    for (const text of ACCEPTED[engine]) await send(text)
+    for (const text of [CHANGES_NOTHING[engine], ...ACCEPTED[engine]]) await send(text)
 
     expect(lines.filter(line => line.includes('"SET …" was refused'))).toHaveLength(1)
     expect(await servers.cluster.query('primary', 'SELECT id FROM notes WHERE id < 0')).toEqual([])

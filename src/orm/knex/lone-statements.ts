@@ -6,10 +6,7 @@ export function refuseLoneState(runner: KnexRunner, attachment: Attachment): voi
   if (!isLoneText(runner)) return
 
   const { query } = runner
-  runner.query = statement => {
-    const refusal = attachment.loneRefusal(statement.sql)
-    return refusal === undefined ? query.call(runner, statement) : Promise.reject(refusal)
-  }
+  runner.query = statement => attachment.sendLone(statement.sql, () => query.call(runner, statement))
 }
 
 /** An application that replaces `releaseConnection` may keep the connection. */

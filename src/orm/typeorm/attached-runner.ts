@@ -6,6 +6,7 @@
  * the started queries. `release()` itself does not wait for them, because its caller may have given up on a slow one.
  */
 
+import type { Attachment } from '../attach/attachment.js'
 import type { Connection } from '../attach/contract/orm-engine.js'
 import { hintPrimary } from '../attach/hint-primary.js'
 import { wrapMethod } from '../attach/hooks/wrap-method.js'
@@ -21,7 +22,7 @@ export class AttachedRunner {
   /** When the runner's reads stay on the primary. Set it before the runner connects. */
   onPrimary: 'always' | 'outside-transactions' | undefined
   /** Set if `dataSource.query()` has made the runner for one text, and so releases it right after that text. */
-  lone: { readonly text: unknown; readonly refusalOf: (text: string) => Error | undefined } | undefined
+  lone: { readonly text: unknown; readonly attachment: Attachment } | undefined
   readonly #runner: QueryRunner
   #hasConnected = false
   #running = 0
@@ -43,17 +44,15 @@ export class AttachedRunner {
     // An application's test may have replaced `createQueryRunner()` with a stub, whose runner has only some methods.
     if (!runner.connect || !runner.query || !runner.stream) return
     wrapMethod(runner, 'connect', async connect => this.#follow(await connect()))
-    wrapMethod(runner, 'query', (query, text) => this.#count(this.#refuseIfLone(text) ?? query()))
+    wrapMethod(runner, 'query', (query, text) => this.#count(this.#send(text, query)))
     wrapMethod(runner, 'stream', stream => this.#count(stream()))
   }
 
   /** Other texts come from subscribers and patches, which may set a tenant for the lone one. */
-  #refuseIfLone(text: unknown): Promise<never> | undefined {
+  #send(text: unknown, query: () => Promise<unknown>): Promise<unknown> {
     const { lone } = this
-    if (typeof text !== 'string' || lone?.text !== text || this.#runner.isTransactionActive) return undefined
-
-    const refusal = lone.refusalOf(text)
-    return refusal && Promise.reject(refusal)
+    const isLone = typeof text === 'string' && lone?.text === text && !this.#runner.isTransactionActive
+    return isLone ? lone.attachment.sendLone(text, query) : query()
   }
 
   async #count(started: Promise<unknown>): Promise<unknown> {

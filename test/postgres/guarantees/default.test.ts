@@ -49,13 +49,16 @@ test('a health check without a session asks the primary, unless it names a repli
 
 test.each([1, 2])('with %i servers, a lone SET is accepted only if connections have that value anyway', async servers => {
   const { db } = await open({ nodes: cluster.urls.slice(0, servers), pool: { options: '-c TimeZone=Europe/Oslo' } })
-  await db.pool.query('DELETE FROM orders')
+  db.pool.on('connect', client => void client.query("SET app.tenant = 'shop'"))
+  const zone = ["SET TIME ZONE 'Europe/Oslo'", "set session timezone to 'europe/oslo';"]
+  const others = ["SET statement_timeout = '0s'", 'SET ROLE NONE; SET "app"."tenant" = shop']
 
-  for (const text of ["SET TIME ZONE 'Europe/Oslo'", "set session timezone to 'europe/oslo';"]) await db.pool.query(text)
+  for (const text of [...zone, ...others]) await db.pool.query(text)
 
-  for (const text of ["SET TIME ZONE 'UTC'", "SET TIME ZONE 'Europe/Oslo'; SET ROLE postgres"]) {
-    await expect(db.pool.query(text)).rejects.toMatchObject({ code: 'TIDEMARK_CONFIGURATION' })
-  }
+  const changes = ["SET TIME ZONE 'UTC'", `${zone[0]}; SET ROLE postgres`, 'SET "app"."tenant" = other', 'SET seed = 0']
+  for (const text of changes) await expect(db.pool.query(text), text).rejects.toMatchObject({ code: 'TIDEMARK_CONFIGURATION' })
+  await expect(db.pool.query('SET nonsense = 1')).rejects.toMatchObject({ code: '42704' })
+  expect((await db.pool.query("SELECT current_setting('app.tenant') AS tenant")).rows).toEqual([{ tenant: 'shop' }])
 })
 
 test("a lone SET of the writer's value is refused by the read pool, whose hooks may set another", async () => {

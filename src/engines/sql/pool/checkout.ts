@@ -74,6 +74,8 @@ export interface SqlCheckoutOptions<T extends SqlTypes> {
   readonly side?: PoolSide | undefined
   /** @internal Whether the client is for one statement that releases its caller's lock: see `Left.isFor`. Default false. */
   readonly isForUnlock?: boolean
+  /** @internal Whether the client is Tidemark's own, so that it neither continues nor leaves state. Default false. */
+  readonly hasNoCaller?: boolean
   /** Called when all statements so far have ended. */
   readonly onDrain?: () => void
   /**
@@ -111,7 +113,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   constructor(options: SqlCheckoutOptions<T>) {
     this.#options = options
     this.statements = options.statements
-    const caller = this.statements.left.callers.current(options.scope(), options.share)
+    const caller = options.hasNoCaller ? undefined : this.statements.left.callers.current(options.scope(), options.share)
     this.own = new CheckoutState(this.statements, caller, options.isForUnlock === true)
     this.queue = new StatementQueue(() => this.isClosed && !this.outlivesConnection, options.onDrain)
     this.stopCounting = this.statements.openCheckouts.begin()

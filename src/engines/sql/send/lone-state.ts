@@ -2,7 +2,8 @@
  * Refuses a statement of `pool.query()` or an adapter that only makes a setting, takes a lock or begins a transaction.
  *
  * Its state could stay with its caller (`state/left-states.ts`). But such a statement usually comes at startup or from a hook, and is
- * meant for the requests, which it would never reach. Only state that a script makes for itself is accepted.
+ * meant for the requests, which it would never reach. Only state that a script makes for itself is accepted, and a SET
+ * that changes nothing (`unchanged-settings.ts`).
  */
 import type { OperatorLog } from '../../../core/events/operator-log.js'
 import { ConfigurationError } from '../../../core/support/errors.js'
@@ -15,17 +16,19 @@ const REMEDY = 'Send it and the statements that need it on one checked-out conne
 const BEGINS = `this statement begins a transaction on a connection that is released right after it, which would roll the transaction back. ${REMEDY}`
 const LEAVES_STATE = `this statement leaves a setting, a lock or other state on a connection that is released and reset right after it. ${REMEDY}. For a setting of all connections, use the hook for new connections, and send the statement on the connection that the hook is given`
 
-/** Returns the error for the caller. It is logged too, because startup code often ignores the errors of such statements. */
-export function loneStateRefusal(
+export function isLoneState(
   statement: StateFacts,
   text: string | undefined,
   reader: { changesBy(text: string): Changes },
-  log: OperatorLog,
-): Error | undefined {
-  const begins = statement.transactionAfter === 'open'
-  if (!begins && (!statement.onlyLeavesState || isOfScript(reader.changesBy(text ?? '')))) return undefined
+): boolean {
+  return (
+    statement.transactionAfter === 'open' || (statement.onlyLeavesState === true && !isOfScript(reader.changesBy(text ?? '')))
+  )
+}
 
-  const error = new ConfigurationError(begins ? BEGINS : LEAVES_STATE)
+/** Returns the error for the caller. It is logged too, because startup code often ignores the errors of such statements. */
+export function loneStateRefusal(statement: StateFacts, text: string | undefined, log: OperatorLog): Error {
+  const error = new ConfigurationError(statement.transactionAfter === 'open' ? BEGINS : LEAVES_STATE)
   const verb = /[a-z]+/i.exec(text ?? '')?.[0].toUpperCase() ?? ''
   log.once({ kind: 'lone-state', subject: verb }, `"${verb} …" was refused: ${error.message}`, error)
   return error
