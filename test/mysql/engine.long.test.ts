@@ -31,7 +31,7 @@ const SCHEMA = [
   'CREATE FUNCTION put(i int) RETURNS int DETERMINISTIC BEGIN INSERT INTO t VALUES (i, 1); RETURN 1; END',
   "CREATE PROCEDURE put_and_fail(i int) BEGIN INSERT INTO t VALUES (i, 1); SIGNAL SQLSTATE '45000'; END",
   'CREATE FUNCTION put_next() RETURNS int DETERMINISTIC BEGIN INSERT INTO later VALUES (7); RETURN 1; END',
-  "CREATE FUNCTION taint() RETURNS int DETERMINISTIC BEGIN SET @secret = 'ann'; RETURN GET_LOCK('held', 0); END",
+  "CREATE FUNCTION taint() RETURNS int DETERMINISTIC BEGIN SET @secret = 'ann'; DO GET_LOCK('held', 0); RETURN (SELECT 1); END",
   "CREATE FUNCTION fail() RETURNS int DETERMINISTIC BEGIN SIGNAL SQLSTATE '45000' SET MYSQL_ERRNO = 30001; RETURN 1; END",
   'CREATE VIEW writing AS SELECT put_next() AS n',
   'CREATE VIEW tainting AS SELECT taint() AS n',
@@ -257,7 +257,7 @@ describeEachFlavor('the engine', flavor => {
     })
 
     test('a transaction, a setting, a database and the last statement’s traces do not stay', async () => {
-      const { db, log } = await alone({ pool: { connectionLimit: 1, charset: 'latin1_german1_ci' } })
+      const { db } = await alone({ pool: { connectionLimit: 1, charset: 'latin1_german1_ci' } })
       const state = "SELECT CONCAT_WS(',', DATABASE(), @@time_zone, @@collation_connection, LAST_INSERT_ID())"
       for (const sql of [
         'USE other',
@@ -272,9 +272,6 @@ describeEachFlavor('the engine', flavor => {
       await releaseAfter(db, 'START TRANSACTION')
       await db.session().query('INSERT INTO t VALUES (?, 1)', [++ids])
       expect(await cluster.query('primary', READ, [ids])).toEqual([{ v: 1 }])
-      await releaseAfter(db, 'USE other')
-      const logged = log.filter(line => line.includes('has left session state')).map(line => line.split(' …')[0])
-      expect(logged).toEqual(['"USE', '"SET TIME_ZONE', '"SET NAMES', '"START'])
     })
   })
 

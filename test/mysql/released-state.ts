@@ -13,7 +13,7 @@ const ID = 'SELECT CONNECTION_ID()'
 export const RELEASE_SCHEMA = [
   'CREATE DATABASE `größe``.?`',
   'CREATE PROCEDURE other.idle() DO 1',
-  'CREATE PROCEDURE price_of(OUT price int) SET price = 42, @hidden = 1',
+  'CREATE PROCEDURE price_of(OUT price int) BEGIN SET @hidden = 42; SET price = @hidden; END',
 ]
 
 /** Needs {@link RELEASE_SCHEMA}, the table `orders`, and the database `other`. */
@@ -131,6 +131,12 @@ export function describeReleasedState(clusterOf: () => Cluster): void {
     })
   })
 
+  test("a variable that one caller has lost gets no other caller's statement refused", async () => {
+    const { db } = await alone()
+    await db.session().query('CALL price_of(@price)')
+    expect(await scalar(db.session(), 'SELECT @price')).toBe(null)
+  })
+
   test.each(['SHOW WARNINGS', 'SELECT @@warning_count'])('%s is refused after the reset that has cleared them', async text => {
     const { db } = await alone({ guarantee: 'latest' })
     const pool = db.pool.promise()
@@ -212,12 +218,14 @@ export function describeReleasedState(clusterOf: () => Cluster): void {
       for (const sql of others) await expect(send(sql)).rejects.toThrow(REFUSED)
     })
 
-    test('is refused if it names only the character set, because that changes the collation', async () => {
+    test('stays with its caller if it names only the character set, because that changes the collation', async () => {
       const { db } = await alone()
-      const collation = 'SELECT @@collation_connection'
+      const [collation, session] = ['SELECT @@collation_connection', db.session()]
+      await session.query('SET NAMES utf8mb4')
 
-      expect(await inCheckout(db, 'SET NAMES utf8mb4', collation)).not.toBe(await inCheckout(db, collation))
-      await expect(db.pool.promise().query('SET NAMES utf8mb4')).rejects.toThrow(REFUSED)
+      const changed = await scalar(session, collation)
+      expect(changed).toBe(await inCheckout(db, 'SET NAMES utf8mb4', collation))
+      expect(changed).not.toBe(await inCheckout(db, collation))
     })
 
     test.each(['pool', 'read pool'])('is refused if a hook of the %s may have changed the setting', async which => {

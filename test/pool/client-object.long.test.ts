@@ -244,7 +244,9 @@ describe('what a library knows of a client stays true', () => {
     await set()
     expect(count('advisory lock')).toBe(0)
 
-    for (const _ of [1, 2]) await withClient(pool, client => client.query('select pg_try_advisory_lock($1)', [2]))
+    const lockAndWork = (client: pg.PoolClient) =>
+      client.query('select pg_try_advisory_lock($1)', [2]).then(() => client.query('select 1'))
+    for (const _ of [1, 2]) await withClient(pool, lockAndWork)
     await set()
     await withClient(setup.plain.primary!, client => client.query('select pg_advisory_xact_lock(2)'))
     expect([count('advisory lock'), count('sent through query()')]).toEqual([1, 1])

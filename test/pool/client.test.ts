@@ -100,6 +100,7 @@ describe('where statements run', () => {
   test('no transaction gets into the pool, however it was left', async () => {
     const leftOpen = await db.pool.connect()
     await leftOpen.query('begin')
+    await leftOpen.query('select 1')
     leftOpen.release()
     const failed = await db.pool.connect()
     await expect(failed.query('begin; select nonsense')).rejects.toMatchObject({ code: '42703' })

@@ -254,7 +254,8 @@ describe('events, counts and the end', () => {
     await until(() => removed.includes(processID), '"remove" was emitted')
     expect(pool.totalCount).toBe(before - 1)
     // As many clients as the primary's pool has connections, so at least one connection is new.
-    await Promise.all(Array.from({ length: 5 }, () => withClient(pool, async each => void (await each.query('begin')))))
+    const inTransaction = (each: pg.PoolClient) => each.query('begin').then(() => each.query('select 1'))
+    await Promise.all(Array.from({ length: 5 }, () => withClient(pool, inTransaction)))
     expect(connected.length).toBeGreaterThan(0)
     pool.removeListener('connect', onConnect).removeListener('remove', onRemove)
     await setup.nothingLeased()

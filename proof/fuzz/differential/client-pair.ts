@@ -6,6 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import pg from 'pg'
 import type { TidemarkImpl } from '../../../src/engines/postgres/database.js'
 import { type Tidemark, type TidemarkConfig, tidemark } from '../../../src/engines/postgres/index.js'
+import { checkoutOf } from '../../../src/engines/postgres/pool/client-checkouts.js'
 import { RoutedClient } from '../../../src/engines/postgres/pool/routed-client.js'
 import { PATIENCE_MS } from './connection.js'
 import type { CancelStep, ClientStatement, QueueStep } from './draw-clients.js'
@@ -40,6 +41,10 @@ export class ClientPair {
     const pool = { ...config.pool, types: AS_TEXT }
     const db = await tidemark({ ...config, pool, logger: { warn() {} } })
     const session = db.session()
+    // Unused state would stay with the session, which `proof/parity/scripts.ts` checks. Here each client stands for another user.
+    const client = await session.pool.connect()
+    checkoutOf(client)!.statements.left.idleMs = 0
+    client.release()
 
     // The plain pool uses each connection once. So whatever an earlier client has left in Tidemark's pool is a difference.
     const plain = new pg.Pool({ max: pool.max, types: AS_TEXT, connectionString: oracleUrl, maxUses: 1 })

@@ -422,6 +422,7 @@ describe.skipIf(pgBouncerMissing !== undefined)(name, () => {
     await open({ pool: { max: 1 } }, { pool_mode, default_pool_size: pool_mode === 'transaction' ? 1 : 3 })
     const client = await db.pool.connect()
     await client.query("SET app.tenant = 'a'")
+    await client.query('SELECT 1')
     client.release()
     const { rows } = await db.pool.query("SELECT coalesce(current_setting('app.tenant', true), '') AS tenant")
     expect(rows).toEqual([{ tenant: left }])

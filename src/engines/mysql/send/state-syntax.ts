@@ -42,6 +42,7 @@ export function stateSyntax(
   return {
     skipped: /(?:--\s|#).*|\/\*[\s\S]*?(?:\*\/|$)|'[^'\\]*(?:\\[\s\S][^'\\]*)*'|"[^"\\]*(?:\\[\s\S][^"\\]*)*"/g,
     changesBy,
+    variablesIn: statement => (statement.match(/@[\w$.]+/g) ?? []).map(name => `tenant:${name}`),
     callsRoutine(text, { statement }, isAnywhere) {
       if (!statement.callsCode || statement.changesCatalog || statement.leavesState) return false
       return isAnywhere || statement.kind === 'read' || /^\s*(?:call|do)\b/i.test(text)

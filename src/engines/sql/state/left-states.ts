@@ -173,7 +173,7 @@ export class LeftStates {
     if (this.#withConnection.size > 0) this.#sweepIn(GRACE_MS)
 
     for (const entry of this.#byCaller.get(key) ?? []) {
-      if (entry.loss?.size === 0 || this.#isIdle(entry)) this.#drop(entry, false)
+      if (entry.loss?.size === 0 || this.#isIdle(entry)) this.#expire(entry)
     }
 
     // One request may run the jobs of several tenants, each in its own session.
@@ -184,6 +184,11 @@ export class LeftStates {
 
   #isIdle({ since }: Entry): boolean {
     return this.#clock.now() - since >= this.idleMs
+  }
+
+  /** The COMMIT of a transaction that was rolled back would succeed, so it must be refused. */
+  #expire(entry: Entry): void {
+    this.#drop(entry, entry.left?.names.has(TRANSACTION) === true)
   }
 
   /** A handler goes on after its client has disconnected, and may still commit after its response. */
@@ -214,7 +219,7 @@ export class LeftStates {
     if (left === undefined) return
 
     if (isLoss) this.lose(caller, left.names.keys())
-    else if (caller.continues !== 'all' && !left.names.has(COLLATION) && !left.wasUsed) this.logUnused()
+    if (caller.continues !== 'all' && !left.names.has(COLLATION) && !left.wasUsed) this.logUnused()
     left.connection?.release(left.connection.isClosed)
   }
 
@@ -228,7 +233,7 @@ export class LeftStates {
   #giveUpConnections(): void {
     this.#sweep = undefined
     for (const entry of this.#withConnection) {
-      if (this.#isIdle(entry)) this.#drop(entry, false)
+      if (this.#isIdle(entry)) this.#expire(entry)
       else if (entry.left?.connection?.isClosed) this.#drop(entry, true)
     }
 

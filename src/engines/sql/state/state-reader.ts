@@ -6,7 +6,7 @@
  * release, like the state of a trigger.
  *
  * Most routines that make a setting or a temporary table use it themselves, and their callers expect nothing. So a routine counts as
- * *only* leaving state if it writes no rows, and runs no query after it has made that state.
+ * *only* leaving state if it writes no rows, and neither runs a query nor reads its variable after it has made that state.
  */
 import type { Clock } from '../../../core/support/clock.js'
 import { RecentMap } from '../../../core/support/recent-map.js'
@@ -26,6 +26,8 @@ export interface StateSyntax<T extends SqlTypes> {
   readonly skipped: RegExp
   /** For one statement in lower case, without comments. Strings are empty unless they are a name, or begin with SET. */
   changesBy(statement: string, isInRoutine: boolean): Changes
+  /** The state that such a statement reads by its name, if the engine has variables. */
+  variablesIn?(statement: string): readonly string[]
   /** Whether the text may call a routine that leaves state. `isAnywhere`: also in a statement that has another purpose. */
   callsRoutine(text: string, classified: T['classified'], isAnywhere: boolean): boolean
   /** The routines with these names, in every schema. `lease` has just called them. */
@@ -44,6 +46,7 @@ export interface CallChanges extends Changes {
 interface Step {
   readonly changes: Changes
   readonly calls: readonly string[]
+  readonly reads: readonly string[]
   readonly queries: boolean
   readonly writes: boolean
 }
@@ -59,12 +62,13 @@ const FRESH_MS = 60_000
 const MAX_ROUTINES = 2_000
 const MAX_DEPTH = 4
 /** Stands for a body that cannot be read, and so may set a tenant. */
-const UNREADABLE: Step = { changes: making('tenant:unknown'), calls: [], queries: true, writes: true }
+const UNREADABLE: Step = { changes: making('tenant:unknown'), calls: [], reads: [], queries: true, writes: true }
 
 const KEPT_IN_STRING = /^'(?:[\w.-]*(?='$)|(?:re)?set (?:\w+ )?[\w.]+)/
 const CALL = /(?:"([^"]+)"|`([^`]+)`|\b(\w+))\s*\(|\bcall\s+(?:\w+\.)?(\w+)/g
 const QUERIES = /\b(?:select|from|execute)\b/
-const WRITES = /\b(?:insert|(?<!for )update|delete|merge|truncate|alter|grant|revoke)\b|\breplace\s+into\b/
+const WRITES =
+  /\b(?:insert|(?<!for )update|delete|merge|replace\s+into|truncate|alter|grant|revoke|refresh|analyze|copy|create\s+(?!or\b|temp|global|local)\w+)\b/
 const CREATES =
   /\b(?:create\s+(?:or\s+replace\s+)?(?:global\s+|local\s+)?temp(?:orary)?\s+\w+|into\s+temp(?:orary)?(?:\s+table)?)\s+(?:if\s+not\s+exists\s+)?([^\s(]+)/
 const DROPS = /\bdrop\s+(?:temporary\s+)?(?:table|view|sequence)\s+(?:if\s+exists\s+)?([^\s,]+(?:\s*,\s*[^\s,]+)*)/
@@ -136,7 +140,8 @@ export class StateReader<T extends SqlTypes> {
     return statements.map(statement => {
       const calls = isInRoutine ? [...statement.matchAll(CALL)].flatMap(([, ...names]) => names.filter(Boolean)) : []
       const changes = inSequence(this.syntax.changesBy(statement.trim(), isInRoutine), temporaryChangesBy(statement))
-      return { changes, calls, queries: QUERIES.test(statement), writes: WRITES.test(statement) }
+      const reads = this.syntax.variablesIn?.(statement).filter(name => !changes.makes.includes(name)) ?? []
+      return { changes, calls, reads, queries: QUERIES.test(statement), writes: WRITES.test(statement) }
     })
   }
 
@@ -152,7 +157,7 @@ export class StateReader<T extends SqlTypes> {
       const makesNothing = parts.every(part => part.unused.length === 0)
       const isQuery = makesNothing && parts.some(part => part.queries)
 
-      if (isQuery) for (const name of changes.makes) used.add(name)
+      for (const name of changes.makes) if (isQuery || step.reads.includes(name)) used.add(name)
       for (const part of parts) for (const name of part.makes) if (!part.unused.includes(name)) used.add(name)
       changes = parts.reduce(inSequence, changes)
       queries ||= isQuery

@@ -1,0 +1,52 @@
+import { expect, test } from 'vitest'
+import { systemClock } from '../../../core/support/clock.js'
+import { stateSyntax } from '../../mysql/send/state-syntax.js'
+import { STATE_SYNTAX } from '../../postgres/send/state-syntax.js'
+import { StateReader, type StateSyntax } from './state-reader.js'
+
+const SYNTAXES = { postgres: STATE_SYNTAX, mysql: stateSyntax(() => undefined) }
+
+function readerOf(engine: keyof typeof SYNTAXES, bodies: Record<string, string> = {}) {
+  const routinesNamed = async () => Object.entries(bodies).map(([name, body]) => ({ name, body }))
+  return new StateReader({ ...SYNTAXES[engine], routinesNamed } as StateSyntax<never>, systemClock)
+}
+
+test.for([
+  ['postgres', 'SET SESSION AUTHORIZATION ann', ['role:session_authorization'], []],
+  ['postgres', `/* why */ SET SESSION "search_path" TO a; SET TIME ZONE 'UTC'`, ['tenant:search_path', 'setting:timezone'], []],
+  ['postgres', "SET LOCAL ROLE ann; SET LOCAL work_mem = '1MB'", ['local:role'], []],
+  ['postgres', 'SET ROLE ann; RESET ROLE', [], ['role:role']],
+  ['postgres', "UPDATE t SET role = 'x; set role ann'", [], []],
+  ['postgres', 'CREATE TEMP VIEW "Scratch" AS SELECT 1', ['temporary:scratch'], []],
+  ['postgres', 'DROP TABLE IF EXISTS a, pg_temp.b CASCADE', [], ['temporary:a', 'temporary:b']],
+  [
+    'mysql',
+    'SET @a = 1, SESSION sql_mode = "", @@unique_checks = 0',
+    ['tenant:@a', 'setting:sql_mode', 'check:unique_checks'],
+    [],
+  ],
+  ['mysql', 'SELECT 1, 2 INTO @a, @b', ['tenant:@a', 'tenant:@b'], []],
+  ['mysql', "UPDATE t SET a = 'it\\'s; set @a = 1'", [], []],
+  ['mysql', 'SET FOREIGN_KEY_CHECKS=1', [], ['check:foreign_key_checks']],
+] as const)('%s: %s', ([engine, text, makes, ends]) => {
+  expect(readerOf(engine).changesBy(text)).toEqual({ makes, ends })
+})
+
+test.for([
+  ['postgres', true, "BEGIN SELECT id INTO t FROM tenants; PERFORM set_config('app.tenant', t, false); END"],
+  ['postgres', true, "BEGIN EXECUTE format('SET search_path TO %I', name); END"],
+  ['postgres', true, 'SELECT pg_try_advisory_lock(id)'],
+  ['postgres', true, 'BEGIN CREATE TEMP TABLE scratch (n int); END'],
+  ['postgres', false, "SELECT set_config('app.tenant', name, true)"],
+  ['postgres', false, 'BEGIN SET search_path = a; RETURN QUERY SELECT * FROM t; END'],
+  ['postgres', false, 'BEGIN SET ROLE ann; CREATE SCHEMA a; END'],
+  ['postgres', false, 'BEGIN PERFORM pg_advisory_lock(1); PERFORM pg_advisory_unlock(1); END'],
+  ['mysql', true, 'BEGIN IF a THEN SET @tenant = 1; ELSE SET @tenant = 2; END IF; END'],
+  ['mysql', true, 'RETURN @tenant := name'],
+  ['mysql', false, 'BEGIN DECLARE n int; SET n = 1; RETURN n; END'],
+  ['mysql', false, 'BEGIN SELECT count(*) INTO @n FROM t; RETURN @n; END'],
+  ['mysql', false, 'BEGIN DELETE FROM t; SET @deleted = ROW_COUNT(); END'],
+] as const)('%s: that a routine only leaves state is %s for %s', async ([engine, isOnly, body]) => {
+  const reader = readerOf(engine, { outer: 'SELECT inner(1)', inner: body })
+  expect(await reader.lookUp('SELECT outer(1)', undefined as never)).toMatchObject({ isOnly, unknown: [] })
+})
