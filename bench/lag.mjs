@@ -11,8 +11,10 @@ import { machine } from './machine.mjs'
 import { isChosen, round } from './measure.mjs'
 
 const BUSY_CLIENTS = 4
+/** The drivers' default. The warmup opens all connections. */
+const POOL_SIZE = 10
 /** Milliseconds. */
-const FULL = { warmUp: 2_000, settle: 1_000, paced: 6_000, fullSpeed: 3_000 }
+const FULL = { warmUp: 3_000, settle: 1_000, paced: 5_000, fullSpeed: 2_500 }
 const QUICK = { warmUp: 300, settle: 100, paced: 500, fullSpeed: 300 }
 
 const STACKS = [
@@ -68,7 +70,7 @@ async function compare(title, servers, variants, { times, rate, progress }) {
     await servers.cluster.lag('replica-1', 0)
     await servers.cluster.caughtUp()
     await using site = await startSite(await open())
-    await busily(BUSY_CLIENTS, times.warmUp, site.request)
+    await busily(POOL_SIZE, times.warmUp, site.request)
 
     for (const lagMs of lags) {
       await servers.cluster.lag('replica-1', lagMs ?? 0)
