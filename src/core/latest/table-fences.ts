@@ -15,9 +15,9 @@ import { LATEST_WAIT_MS } from '../routing/wait-allowance.js'
 import type { Latest } from './log-follower.js'
 import type { PositionQueries } from './position-queries.js'
 
-type TableRead = Pick<RouteOptions, 'tables'>
+type TableRead = Pick<RouteOptions, 'tables' | 'cost'>
 
-/** One read could wait this long for a replica, but the other reads of its page could not. Milliseconds. */
+/** Besides its own time, one read could wait this long for a replica, but the other reads of its page could not. Milliseconds. */
 const LONG_WAIT_MS = LATEST_WAIT_MS / 2
 
 export class TableFences<L extends Lease, N extends EngineNode<L>> {
@@ -59,8 +59,8 @@ export class TableFences<L extends Lease, N extends EngineNode<L>> {
   }
 
   /** Returns `fence`, with a flag if the read would have gone to the primary with all of `latest`. */
-  chosen(fence: Fence, latest: Latest, isInVainWithoutMarks: () => boolean): Fence {
-    if (!this.#isFarBehind(latest) && !isInVainWithoutMarks()) return fence
+  flagged(fence: Fence, latest: Latest, { cost }: TableRead, isInVainWithoutMarks: () => boolean): Fence {
+    if (!this.#isBehind(latest, LONG_WAIT_MS + (cost?.waitMs ?? 0)) && !isInVainWithoutMarks()) return fence
     this.#queries.log?.want()
     return { ...fence, needsMarks: true }
   }
@@ -82,11 +82,12 @@ export class TableFences<L extends Lease, N extends EngineNode<L>> {
     if (log !== undefined && this.#context.clock.now() - queriedAt > log.everyMs) void this.#queries.fetch()
   }
 
-  #isFarBehind({ lineage, offset, others }: Latest): boolean {
+  /** Whether no replica is expected to reach the position within `waitMs`. */
+  #isBehind({ lineage, offset, others }: Latest, waitMs: number): boolean {
     const { cluster, clock } = this.#context
     const now = clock.now()
     const isClose = (node: Node) =>
-      isReadable(node, undefined) && cluster.expectedWaitMs(node, lineage, offset, now, others) < LONG_WAIT_MS
+      isReadable(node, undefined) && cluster.expectedWaitMs(node, lineage, offset, now, others) < waitMs
     return !cluster.nodes.some(isClose)
   }
 }
