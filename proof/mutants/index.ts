@@ -1,3 +1,4 @@
+import { BY_TABLE_MUTANTS } from './by-table.js'
 import { DEPENDENCY_MUTANTS } from './dependencies.js'
 import { DIFFERENCE_MUTANTS } from './differences.js'
 import { IDLE_CONNECTION_MUTANTS } from './idle-connections.js'
@@ -24,6 +25,7 @@ import { UNHEALTHY_REPLICA_MUTANTS } from './unhealthy-replicas.js'
 import { WITH_OPTIONS_MUTANTS } from './with-options.js'
 
 export const MUTANTS: readonly SourceMutant[] = [
+  ...BY_TABLE_MUTANTS,
   ...DIFFERENCE_MUTANTS,
   ...DEPENDENCY_MUTANTS,
   ...IDLE_CONNECTION_MUTANTS,

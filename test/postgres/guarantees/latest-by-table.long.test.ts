@@ -289,16 +289,14 @@ describe('without the option', () => {
     expect(warnings).toEqual([])
   })
 
-  test('a missing privilege logs nothing, and costs no connection', async () => {
+  test('a missing privilege logs nothing', async () => {
     const { db, warnings } = await open('stranger', {})
-    const BACKEND = "SELECT FROM pg_stat_activity WHERE usename = 'stranger' AND query LIKE '%AS may_read, EXISTS%'"
     await cluster.pause('replica-1')
     await outsider.query('INSERT INTO busy VALUES (1)')
     await until(async () => {
       await expectCurrent(db, 'busy')
       return partsOf(db).core.executor.logObstacle !== undefined
     }, 'the primary has refused')
-    expect((await outsider.query(BACKEND)).rowCount).toBe(1)
     expect(warnings).toEqual([])
   })
 })

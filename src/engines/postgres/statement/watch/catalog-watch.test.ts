@@ -191,3 +191,40 @@ test('checks that fail back off however often reads request them, are logged onc
   await keepReading(12_000)
   expect(watch.isCertain()).toBe(true)
 })
+
+test('after the log has shown DDL, statements have no tables until a later check, and nothing else changes', async () => {
+  const { clock, options } = watchWith(10)
+  const classifier = new CatalogClassifier(options)
+  const afterCheck = async () => {
+    await clock.advance(750)
+    classifier.classify('SELECT FROM t')
+    await clock.advance(100)
+    return classifier.classify('SELECT 1')
+  }
+  await afterCheck()
+  expect((await afterCheck()).scopes).toBeUndefined()
+
+  classifier.doubtTables()
+  expect((await afterCheck()).scopes).toEqual([])
+
+  classifier.doubtTables()
+  expect(classifier.classify('SELECT 1').scopes).toBeUndefined()
+  expect(classifier.classify('SELECT 1').isSettled).toBe(true)
+  expect((await afterCheck()).scopes).toEqual([])
+  classifier.stop()
+})
+
+test('knowledge is not newer than a moment at which a lookup was in progress, until its names have been checked', async () => {
+  const { clock, watch, learn } = watchWith(10)
+  await learn('first')
+  let moment = 0
+  await learn('second', async () => {
+    moment = clock.now()
+    await clock.advance(1)
+    await watch.check()
+    expect(watch.isNewerThan(moment)).toBe(false)
+  })
+  expect(watch.isNewerThan(moment)).toBe(false)
+  await watch.check()
+  expect(watch.isNewerThan(moment)).toBe(true)
+})

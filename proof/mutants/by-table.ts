@@ -1,0 +1,58 @@
+/** The rules of reading by table that the simulator cannot check: it has no schema, and its runs end before a rest begins. */
+import { mutantsOf, type SourceMutant } from './mutant.js'
+
+const onServers = (name: string) => ['test/postgres/guarantees/latest-by-table.long.test.ts', name] as const
+const byDefault = (name: string) => ['test/core/by-table.test.ts', name] as const
+const SCHEMA_CHANGES = [
+  'test/postgres/guarantees/by-table-ddl.long.test.ts',
+  'on the newest version a read of a table that nobody has changed needs each change of the schema, after which its tables are looked up again',
+] as const
+
+export const BY_TABLE_MUTANTS: readonly SourceMutant[] = [
+  ...mutantsOf('src/core/latest/log-follower.ts', [
+    [
+      'marks-outlast-a-rest',
+      'WANTED_MS)) {\n      this.#followed = undefined',
+      'WANTED_MS)) {',
+      byDefault('marks from before a rest are not used'),
+    ],
+  ]),
+  ...mutantsOf('src/core/latest/table-fences.ts', [
+    [
+      'tables-change-during-query',
+      'return isSame ?',
+      'return tables ?',
+      [
+        'src/core/latest/table-fences.test.ts',
+        'a fence is lowered only if the read has the same tables after the answer as before it',
+      ],
+    ],
+  ]),
+  ...mutantsOf('src/engines/postgres/server/table-files.ts', [
+    ['catalog-updates-are-ignored', 'isInsert && this.#ignoringInserts', 'this.#ignoringInserts', SCHEMA_CHANGES],
+  ]),
+  ...mutantsOf('src/engines/postgres/connections/internal/table-log.ts', [
+    ['ddl-in-savepoint-is-overlooked', '[transaction, ...subtransactions].filter', '[transaction].filter', SCHEMA_CHANGES],
+  ]),
+  ...mutantsOf('src/engines/postgres/server/transaction-snapshot.ts', [
+    [
+      'running-transactions-never-end',
+      '[...before.running, ...passed]',
+      'passed',
+      onServers(
+        'a commit counts for the tables that it has changed, and for no other an asynchronous commit counts for all tables only until it is on disk',
+      ),
+    ],
+  ]),
+  ...mutantsOf('src/engines/postgres/statement/catalog-classifier.ts', [
+    [
+      'tables-outlast-logged-ddl',
+      '    this.#tablesDoubtedAt = this.#options.clock.now()\n',
+      '',
+      [
+        'src/engines/postgres/statement/watch/catalog-watch.test.ts',
+        'after the log has shown DDL, statements have no tables until a later check, and nothing else changes',
+      ],
+    ],
+  ]),
+]
