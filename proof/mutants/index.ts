@@ -16,6 +16,7 @@ import { PRIMARY_MUTANTS } from './primary.js'
 import { PROXY_MUTANTS } from './proxy.js'
 import { READERS_MUTANTS } from './readers.js'
 import { REQUEST_MUTANTS } from './requests.js'
+import { SAME_ANSWER_MUTANTS } from './same-answer.js'
 import { SESSION_CACHE_MUTANTS } from './session-cache.js'
 import { SET_UP_MUTANTS } from './set-ups.js'
 import { SWITCHOVER_MUTANTS } from './switchover.js'
@@ -43,6 +44,7 @@ export const MUTANTS: readonly SourceMutant[] = [
   ...READERS_MUTANTS,
   ...REQUEST_MUTANTS,
   ...UNHEALTHY_REPLICA_MUTANTS,
+  ...SAME_ANSWER_MUTANTS,
   ...SESSION_CACHE_MUTANTS,
   ...SET_UP_MUTANTS,
   ...SWITCHOVER_MUTANTS,

@@ -16,8 +16,7 @@
  * **Leaving the primary takes a wait.** Under steady writes, each read there raises the ceiling, and no replica ever has
  * it at once. So a caller with many consecutive reads waits once for a replica. A caller that often needs the primary does not.
  *
- * **Known limits.** A failover may lose what the caller has seen. Also, a replica may return a commit that the primary has not
- * finished, for example while it waits for a synchronous standby. The primary's rows and position may both lack that commit.
+ * **Known limit.** A failover may lose what the caller has seen. For a replica that is ahead of the primary, see `latest/held-commits.ts`.
  */
 import type { Node } from '../node/node.js'
 import { Position } from '../position/position.js'

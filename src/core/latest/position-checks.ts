@@ -7,6 +7,7 @@ import type { RequestGate } from '../execution/request-gate.js'
 import type { Position } from '../position/position.js'
 import type { Fence } from '../routing/fence.js'
 import type { Session } from '../session/session.js'
+import type { HeldCommits } from './held-commits.js'
 import type { KeptRead, LatestFences } from './latest-fences.js'
 
 interface PositionParts<L extends Lease, N extends EngineNode<L>> {
@@ -21,6 +22,11 @@ export class PositionChecks<L extends Lease, N extends EngineNode<L>> {
 
   constructor(parts: PositionParts<L, N>) {
     this.#parts = parts
+  }
+
+  /** @internal For transactions. A single read is confirmed by `read/same-answer.ts`. */
+  get heldCommits(): HeldCommits<L, N> {
+    return this.#parts.latest.heldCommits
   }
 
   /** A position that includes every commit that was acknowledged before this call. `undefined`: not known. Never rejects. */

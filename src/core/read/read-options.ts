@@ -59,6 +59,10 @@ export interface RouteOptions {
   readonly lagCheckOf?: Session | undefined
   /** @internal Rows reach the caller before the answer is whole. */
   readonly isStream?: boolean | undefined
+  /** @internal The connection is for a cursor, whose rows reach the caller as they come. */
+  readonly isCursor?: boolean | undefined
+  /** @internal The read may use the current time: see `clock-check.ts`. */
+  readonly usesClock?: boolean | undefined
   /** @internal For a caller with sockets of its own: the server that its socket to a balanced address leads to. */
   readonly serverBehind?: ((node: Node) => Source) | undefined
 }

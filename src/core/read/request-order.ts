@@ -66,6 +66,8 @@ const CHOSEN_BY_TIDEMARK: ReadonlySet<PrimaryReason> = new Set([
   'replica-stuck',
   'replica-promoted',
   'long-chain',
+  'replica-clock',
+  'replica-ahead',
   'no-token',
   'late-writes',
   'catalog-pending',

@@ -4,7 +4,7 @@
  */
 import type pg from 'pg'
 import type { Cluster, Decision } from '../../core/cluster/cluster.js'
-import type { Engine, EngineNode, LatestAnswer, Lease } from '../../core/execution/engine.js'
+import type { Engine, EngineNode, LatestAnswer, Lease, ShownCommits } from '../../core/execution/engine.js'
 import type { Node } from '../../core/node/node.js'
 import type { Observation } from '../../core/position/timeline.js'
 import type { PostgresNodeSpec } from '../../engines/postgres/config.js'
@@ -132,6 +132,10 @@ export class ProxyNode implements EngineNode<SocketLease> {
 
   latest(timeoutMs: number): Promise<LatestAnswer> {
     return this.own.latest(timeoutMs)
+  }
+
+  shownCommits(since: LatestAnswer, timeoutMs: number): Promise<ShownCommits> {
+    return this.own.shownCommits(since, timeoutMs)
   }
 
   flush(offset: bigint, timeoutMs: number): Promise<boolean> {

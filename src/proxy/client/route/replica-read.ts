@@ -15,6 +15,7 @@ import type { Node } from '../../../core/node/node.js'
 import type { Observation } from '../../../core/position/timeline.js'
 import type { ReadAnswer } from '../../../core/read/read-form.js'
 import { countFurtherRead } from '../../../core/read/read-on-primary.js'
+import type { RouteOptions } from '../../../core/read/read-options.js'
 import type { Pass, Reading } from '../../../core/read/reading.js'
 import type { Fence } from '../../../core/routing/fence.js'
 import { ReadCost, type Run } from '../../../core/routing/read-cost.js'
@@ -83,6 +84,7 @@ export class ReplicaRead {
   start(signal: AbortSignal): boolean {
     const { client } = this
     const isUncounted = onlyPrepares(this.request)
+    const { on, usesClock } = this.#noteStatements()
     const reading = client.context.database.executor.startRead(this.#scope, {
       signal,
       isUncounted,
@@ -92,7 +94,8 @@ export class ReplicaRead {
       onMoved: releaseSlot => (this.#releaseSlot = releaseSlot),
       tables: client.state.catalog.hasMarks ? () => tablesOf(this.request, client) : undefined,
       bookmark: client.bookmarks.of(this.#scope),
-      on: this.#noteStatements(),
+      on,
+      usesClock,
       serverBehind: client.servers.behind,
     })
     if (reading instanceof Promise) this.#chooseAfter(reading.then(started => (this.#reading = started)))
@@ -104,18 +107,21 @@ export class ReplicaRead {
     return this.#answer !== undefined
   }
 
-  /** Collects the {@link versionChecks}. Returns the server that a hint asks for. */
-  #noteStatements(): 'replica' | undefined {
+  /** Collects the {@link versionChecks}. Returns what the statements mean for the choice of a server. */
+  #noteStatements(): Pick<RouteOptions, 'on' | 'usesClock'> {
     let on: 'replica' | undefined
+    let usesClock = false
     for (const step of this.request) {
       if (step.shape === undefined) continue
-      const { statement, versionCheck } = this.client.state.classify(step.shape.text)
+      const classified = this.client.state.classify(step.shape.text)
+      const { statement, versionCheck } = classified
+      usesClock ||= classified.usesClock === true
       if (statement.hint === 'replica') on = 'replica'
       if (versionCheck === undefined || !startsStatement(step)) continue
       this.versionChecks ??= []
       if (!this.versionChecks.includes(versionCheck)) this.versionChecks.push(versionCheck)
     }
-    return on
+    return { on, usesClock }
   }
 
   /** Ends the read here if the replica's process is one of these, which wait for a lock. */

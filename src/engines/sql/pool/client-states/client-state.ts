@@ -18,6 +18,7 @@ export type StreamStatement<T extends SqlTypes> = () => ClientStatement<T>
 /** Where a client needs a connection. `readOnly`: on any server that has the session's writes. Otherwise on the primary. */
 export type HoldOptions = StatementOptions & {
   readonly readOnly?: boolean
+  readonly isCursor?: boolean
   readonly need?: PrimaryNeed
   readonly scopes?: readonly ScopeId[] | undefined
 }

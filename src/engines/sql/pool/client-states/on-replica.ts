@@ -1,7 +1,10 @@
 import { noteError } from '../../../../core/execution/node-errors.js'
+import { aheadOfPrimary, clockDiffers } from '../../../../core/read/same-answer.js'
 import { Reroute } from '../../../../core/routing/reroute.js'
+import { clockCheckFor, mayBeAhead } from '../../../../core/transaction/same-answer.js'
 import { takesSnapshot } from '../../../../core/transaction/transaction-steps.js'
 import { primaryReasonOf } from '../../send/primary-reason-of.js'
+import { isStream } from '../../send/statements.js'
 import type { SqlClassified } from '../../statement/classified.js'
 import { runsAnywhere } from '../../statement/classified.js'
 import { NeedsPrimaryError } from '../../statement/needs-primary-error.js'
@@ -60,7 +63,7 @@ export class OnReplica<T extends SqlTypes> implements ClientState<T> {
 
   async prepareStream(statement: StreamStatement<T>): Promise<void> {
     this.#plain?.stay()
-    await this.#moveIfNeeded(statement(), this.#effectOfStream(statement()))
+    await this.#moveIfNeeded(statement(), this.#effectOfStream(statement()), true)
     notePlainStatement(this.#client, this.#plain, statement())
   }
 
@@ -101,7 +104,11 @@ export class OnReplica<T extends SqlTypes> implements ClientState<T> {
   }
 
   /** Moves the transaction if the replica should not run `statement`. Resolves to `undefined` if it stays. */
-  async #moveIfNeeded(statement: ClientStatement<T>, effect: Effect): Promise<Moved<T> | undefined> {
+  async #moveIfNeeded(
+    statement: ClientStatement<T>,
+    effect: Effect,
+    streams = isStream(statement.input),
+  ): Promise<Moved<T> | undefined> {
     const { transaction, hasFailed: hadFailed } = this.#replica
     const { classified, scope, options } = statement
     const canMove = this.#movable.canMoveFor(statement)
@@ -119,6 +126,10 @@ export class OnReplica<T extends SqlTypes> implements ClientState<T> {
     if (onlyAsksTime(classified)) return undefined
 
     const mayMoveForRead = canMove && takesSnapshot(classified.statement)
+    // The rows of a stream cannot be taken back.
+    if (mayMoveForRead && streams && this.#mayBeAhead) return this.reroute(statement, aheadOfPrimary(), { hadFailed }).catch(stay)
+
+    const clockCheck = classified.usesClock ? clockCheckFor(transaction, this.#client.statements.executor.context) : undefined
     const lacksOwn = mayMoveForRead && transaction.reads.lacksWritesOf(sessionOf(scope), options)
     const catchingUp = lacksOwn
       ? undefined
@@ -127,9 +138,28 @@ export class OnReplica<T extends SqlTypes> implements ClientState<T> {
     const isBehind = lacksOwn || (await catchingUp) === false
     if (isBehind) return this.reroute(statement, new Reroute('not-caught-up'), { hadFailed }).catch(abort)
 
+    const hasOtherTime = clockCheck !== undefined && !(await clockCheck.untilAllowed(transaction.node))
+    if (mayMoveForRead && hasOtherTime) return this.reroute(statement, clockDiffers(), { hadFailed }).catch(stay)
+
     // The order of a request's reads is no reason to fail if the primary cannot be reached.
     const goesBack = mayMoveForRead && transaction.isBehindRequest(sessionOf(scope))
     return goesBack ? this.reroute(statement, new Reroute('not-caught-up'), { hadFailed }).catch(stay) : undefined
+  }
+
+  get #mayBeAhead(): boolean {
+    return mayBeAhead(this.#replica.transaction, this.#client.statements.executor.positions.heldCommits)
+  }
+
+  /**
+   * For a read that was answered by a replica that may be ahead of the primary. Resolves to `undefined` if the answer counts. It also
+   * does if the transaction cannot move, because the only alternative would be to fail.
+   */
+  async #moveIfAhead(statement: ClientStatement<T>, sentAt: number, canMove: boolean): Promise<Moved<T> | undefined> {
+    const { node, lease } = this.#replica.transaction
+    const { heldCommits } = this.#client.statements.executor.positions
+    if ((await heldCommits.confirm({ node, incarnation: lease.incarnation, sentAt })) || !canMove) return undefined
+
+    return this.reroute(statement, aheadOfPrimary(), { hadFailed: false }).catch(() => undefined)
   }
 
   /** Runs a statement on the replica, and once more on the primary if the error may be the replica's own. */
@@ -144,10 +174,16 @@ export class OnReplica<T extends SqlTypes> implements ClientState<T> {
     const effect = replica.effectOf(statement)
     const canMove = movable.canMoveFor(statement)
     const hadFailed = replica.hasFailed
+    const sentAt = executor.clock.now()
 
     try {
       const answer = await replica.query(statement, canMove)
       if (movable.hasWrongIsolation) throw new NeedsPrimaryError('its isolation level is not READ COMMITTED')
+      const needsPrimary = this.#mayBeAhead && takesSnapshot(statement.classified.statement) && !isStream(statement.input)
+      const moved = needsPrimary && (await this.#moveIfAhead(statement, sentAt, canMove))
+      // Not awaited, because the primary's error is none of the replica's.
+      if (moved) return moved.primary.query(moved.statement)
+
       await movable.ran(statement, effect)
       return answer
     } catch (error) {

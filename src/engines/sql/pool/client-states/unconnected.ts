@@ -41,7 +41,7 @@ export class Unconnected<T extends SqlTypes> implements ClientState<T> {
     const { classified, scope, options } = statement()
     if (runsAnywhere(classified) && classified.standby && options.side !== 'primary') {
       const scopes = options.scope === undefined ? undefined : client.statements.scopesOf(classified, options)
-      await client.holdConnection(scope, { ...options, scopes, readOnly: true, on: classified.statement.hint })
+      await client.holdConnection(scope, { ...options, scopes, readOnly: true, isCursor: true, on: classified.statement.hint })
     }
 
     // On this connection a name may mean another object than expected.

@@ -1,0 +1,78 @@
+/**
+ * Checks that a replica with every commit also answers one read as the primary would. Its clock may differ (`clock-check.ts`), and it
+ * may be ahead (`latest/held-commits.ts`). A read gets these checks only if it uses the time, or the primary holds its commits.
+ *
+ * They only route. So they leave a read alone that has asked for no guarantee, or that the primary cannot take over.
+ */
+import type { EngineNode, Lease } from '../execution/engine.js'
+import type { AnsweredRead } from '../latest/held-commits.js'
+import { isForReplicasOnly } from '../routing/replicas-only.js'
+import { Reroute } from '../routing/reroute.js'
+import type { Walk } from '../routing/walk.js'
+import type { Pass } from './attempt.js'
+import { ClockCheck } from './clock-check.js'
+import type { ReadingParts, WantedRead } from './read-request.js'
+
+export class SameAnswer<L extends Lease, N extends EngineNode<L>> {
+  readonly #parts: ReadingParts<L, N>
+  readonly #read: WantedRead
+  readonly #clock: ClockCheck | undefined
+  /** Set from the sending of a read whose answer must be confirmed, until that begins. */
+  #unconfirmed: AnsweredRead | undefined
+  #isAhead = false
+
+  /** Create it before the read's position query is sent, if the read uses the time. */
+  constructor(parts: ReadingParts<L, N>, read: WantedRead) {
+    this.#parts = parts
+    this.#read = read
+    this.#clock = needsClock(read) ? new ClockCheck(parts.context, read.needs.guarantee === 'latest') : undefined
+  }
+
+  /** Returns why another server must serve, or `undefined` if the read may be sent. After a promise, the caller must ask again. */
+  beforeSend({ request }: Walk, { node, lease }: Pick<Pass<L>, 'node' | 'lease'>): Reroute | Promise<void> | undefined {
+    const { context, latest } = this.#parts
+    const { needs, options, isTransaction } = this.#read
+    this.#unconfirmed = undefined
+    this.#isAhead = false
+    if (lease.writes !== undefined || node === context.cluster.primary) return undefined
+    if (needs.guarantee === 'eventual' || !context.cluster.writable || isForReplicasOnly(request)) return undefined
+
+    const isOnTime = this.#clock?.allows(node) ?? true
+    if (isOnTime !== true) return isOnTime || clockDiffers()
+    if (!latest.heldCommits.concerns(needs.guarantee)) return undefined
+
+    // The rows of a stream cannot be taken back.
+    if (options.isStream || options.isCursor || latest.heldCommits.isAhead(node)) return aheadOfPrimary()
+    if (!isTransaction) this.#unconfirmed = { node, incarnation: lease.incarnation, sentAt: context.clock.now() }
+    return undefined
+  }
+
+  /** Returns a promise if the answer must wait for the primary. It never rejects. */
+  afterAnswer(): Promise<void> | undefined {
+    const read = this.#unconfirmed
+    if (read === undefined) return undefined
+
+    this.#unconfirmed = undefined
+    return this.#parts.latest.heldCommits.confirm(read).then(isConfirmed => {
+      this.#isAhead = !isConfirmed
+    })
+  }
+
+  /** Whether the answer must be discarded. */
+  get isAhead(): boolean {
+    return this.#isAhead
+  }
+}
+
+/** PostgreSQL fixes a transaction's time at BEGIN, when its statements are not known yet. */
+export function needsClock({ options, isTransaction }: WantedRead): boolean {
+  return options.usesClock === true || isTransaction === true
+}
+
+export function clockDiffers(): Reroute {
+  return new Reroute('not-caught-up', undefined, 'replica-clock')
+}
+
+export function aheadOfPrimary(): Reroute {
+  return new Reroute('not-caught-up', undefined, 'replica-ahead')
+}
