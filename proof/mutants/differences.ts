@@ -29,6 +29,17 @@ export const DIFFERENCE_MUTANTS: readonly SourceMutant[] = [
       differing('a variable that endangers the rows leaves the replica to the read pool'),
     ],
   ]),
+  ...mutantsOf('src/core/routing/router.ts', [
+    [
+      'position-queried-for-unfit-replicas',
+      'this.#unfitFor(request) :',
+      'undefined :',
+      [
+        'test/core/latest.test.ts',
+        'a read with the guarantee latest queries no position while every replica differs: useReplicas true',
+      ],
+    ],
+  ]),
   ...mutantsOf('src/engines/mysql/connections/unreplicated-tables.ts', [
     [
       'cascade-not-followed',

@@ -45,6 +45,22 @@ describe('a read with the guarantee latest', () => {
     expect(missedByControl).toBeGreaterThan(0)
   })
 
+  test.each([true, false])('queries no position while every replica differs: useReplicas %s', async useReplicas => {
+    const { db, read } = await opened({ useReplicas })
+    const { cluster, nodes } = db.core
+    const differ = (reason?: string) => {
+      for (const node of cluster.nodes) cluster.noteView(node, 'rows', { database: '', differenceFrom: () => reason })
+    }
+    const queries = nodes.map(node => vi.spyOn(node, 'latest'))
+
+    differ('it was written to')
+    expect(await read('k')).toMatchObject({ node: 'a', reason: 'no-replica' })
+    expect(queries.flatMap(query => query.mock.calls)).toEqual([])
+
+    differ(undefined)
+    expect((await read('k')).reason).toBe(useReplicas ? undefined : 'replicas-off')
+  })
+
   test.each([
     { useReplicas: false, lagMs: 0, queriesPosition: false },
     { useReplicas: true, lagMs: 5_000, queriesPosition: false },

@@ -1,5 +1,7 @@
 /** The option `useReplicas: false`: the primary serves every read, and the outcome says whether a replica could have. */
+
 import type { PrimaryReason } from '../events/primary-reason.js'
+import { isReadPool } from '../fairness/pool-shares.js'
 import { opens } from './fence.js'
 import { type Ladder, rulesOf } from './ladder.js'
 import { isReadable } from './pick-replica.js'
@@ -28,7 +30,8 @@ export function withoutReplicas(configured: Ladder): Ladder {
 export function reasonWithoutReplicas(request: ReadRequest, router: Router, commitWaitMs = 0, sampled = NO_LAG): PrimaryReason {
   const { cluster, waitingRoom } = router
   const { fence, guarantee, ladder } = request
-  const replicas = cluster.nodes.filter(node => isReadable(node, undefined))
+  const unfit = cluster.unfitFor(isReadPool(request.share))
+  const replicas = cluster.nodes.filter(node => isReadable(node, undefined) && !unfit.has(node))
   if (replicas.length === 0) return 'no-replica'
   if (ladder.every(usesOnlyPrimary)) return 'requested'
 
