@@ -97,6 +97,8 @@ describe.skipIf(chromiumMissing !== undefined)(`in Chromium${title}`, () => {
         expect.stringMatching(/^fallbackShare: reads that/),
       ])
       expect(await page.title()).toMatch(/^⚠/)
+      await page.setViewportSize({ width: 320, height: 740 })
+      await expect.poll(overflow).toBe(0)
       expect(wrong).toEqual([])
     } finally {
       budget.close()
