@@ -6,6 +6,7 @@ import { IN_SYNC_MUTANTS } from './in-sync.js'
 import { INTERRUPTION_MUTANTS } from './interruptions.js'
 import { KEPT_FOR_READS_MUTANTS } from './kept-for-reads.js'
 import { KEY_CLIENT_MUTANTS } from './key-clients.js'
+import { LEFT_STATE_MUTANTS } from './left-state.js'
 import type { SourceMutant } from './mutant.js'
 import { NEXT_PAGE_MUTANTS } from './next-page.js'
 import { ORM_HOOK_MUTANTS } from './orm-hooks.js'
@@ -34,6 +35,7 @@ export const MUTANTS: readonly SourceMutant[] = [
   ...INTERRUPTION_MUTANTS,
   ...KEPT_FOR_READS_MUTANTS,
   ...KEY_CLIENT_MUTANTS,
+  ...LEFT_STATE_MUTANTS,
   ...NEXT_PAGE_MUTANTS,
   ...ORM_HOOK_MUTANTS,
   ...PLANNER_MUTANTS,

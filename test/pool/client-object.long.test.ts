@@ -76,7 +76,8 @@ describe('what a library knows of a client stays true', () => {
   test("after a listener's own work, a client has the listener's handlers but no mark of that work", async () => {
     const { pool } = await open({ pool: { max: 1 } })
     const heard = vi.fn()
-    const setTenant = (client: pg.PoolClient) => Object.assign(client, { tenant: 'bob' }).query("set app.tenant = 'bob'")
+    const setTenant = (client: pg.PoolClient) =>
+      Object.assign(client, { tenant: 'bob' }).query("set app.tenant = 'bob'; select 1")
     const works: Promise<unknown>[] = []
     await pool.query('select 1')
     pool.on('connect', client => {
@@ -263,7 +264,7 @@ describe("a session's client", () => {
     const expected = await withClient(setup.plain.primary!, async client => fields(client))
     await withClient(db.session().pool, async client => {
       expect(fields(client)).toEqual(expected)
-      await client.query("set application_name = 'tied'")
+      await client.query("set application_name = 'tied'; select 1")
       expect(fields(client)).toEqual(expected)
     })
   })

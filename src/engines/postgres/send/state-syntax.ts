@@ -28,7 +28,7 @@ const SPELLED: Readonly<Record<string, string>> = {
 
 const CALL_OR_DO = /^(?:\s|--.*\n|\/\*.*?\*\/)*(?:call|do)\b/i
 /** For a script's first statements, which do not wait until the parser is loaded. */
-const BARE_CALL = /^\s*select\s+(?:\*\s+from\s+)?[\w."]+\s*\((?!.*\bfrom\b)/is
+const BARE_CALL = /^\s*select\s+(?!(?:pg_catalog\.)?set_config)(?:\*\s+from\s+)?[\w."]+\s*\((?!.*\b(?:from|set_config)\b)/is
 
 export const STATE_SYNTAX: StateSyntax<PostgresTypes> = {
   skipped: /--.*|\/\*[\s\S]*?(?:\*\/|$)|'[^']*'/g,

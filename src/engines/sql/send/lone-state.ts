@@ -8,9 +8,7 @@
 import type { OperatorLog } from '../../../core/events/operator-log.js'
 import { ConfigurationError } from '../../../core/support/errors.js'
 import { CHARACTER_SET, type Changes, isForScript } from '../state/names.js'
-import type { SqlStatement } from '../statement/classified.js'
-
-export type StateFacts = Pick<SqlStatement, 'transactionAfter' | 'onlyLeavesState'>
+import type { StateFacts } from '../state/state-change.js'
 
 const REMEDY = 'Send it and the statements that need it on one checked-out connection, or in one transaction of your ORM'
 const BEGINS = `this statement begins a transaction on a connection that is released right after it, which would roll the transaction back. ${REMEDY}`

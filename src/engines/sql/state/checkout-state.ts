@@ -9,12 +9,11 @@
  *   on a connection that runs nothing but unlocks from then on.
  */
 import { ConfigurationError } from '../../../core/support/errors.js'
-import type { SqlStatements } from '../send/statements.js'
 import type { SqlTypes } from '../statement/sql-types.js'
 import type { Caller } from './callers.js'
 import type { Left, LeftConnection, Loss, Repeated } from './left-states.js'
 import { COLLATION, endsWithTransaction, includes, isOfTenant, LOCK, TRANSACTION } from './names.js'
-import { lockCountOf, type StateChange, stateChangeOf } from './state-change.js'
+import { lockCountOf, type StateChange, type StateHost, stateChangeOf } from './state-change.js'
 
 /** Nothing else would end {@link COLLATION}, and a worker that begins with a migration would never read from a replica. */
 const COLLATION_MS = 10_000
@@ -33,7 +32,7 @@ export interface Released {
 }
 
 export class CheckoutState<T extends SqlTypes> {
-  readonly #statements: SqlStatements<T>
+  readonly #statements: StateHost<T>
   readonly #caller: Caller | undefined
   readonly #earlier: Left | undefined
   /** What the checkout has not taken over yet from the earlier one. */
@@ -46,7 +45,7 @@ export class CheckoutState<T extends SqlTypes> {
   #isUsed = false
 
   /** Like a plain pool, this chooses the connection at the checkout, so a client that is out already gets no later state. */
-  constructor(statements: SqlStatements<T>, caller: Caller | undefined, isForUnlock: boolean) {
+  constructor(statements: StateHost<T>, caller: Caller | undefined, isForUnlock: boolean) {
     this.#statements = statements
     this.#caller = caller
     if (caller === undefined || !statements.left.isInUse) return

@@ -1,10 +1,23 @@
 /** Combines a statement's classification with the names of the state that it changes. */
-import type { StateFacts } from '../send/lone-state.js'
-import type { SqlStatements } from '../send/statements.js'
+import type { OperatorLog } from '../../../core/events/operator-log.js'
+import type { Clock } from '../../../core/support/clock.js'
 import { runsAnywhere, type SqlStatement } from '../statement/classified.js'
 import type { SqlTypes } from '../statement/sql-types.js'
+import type { LeftStates } from './left-states.js'
 import { type Changes, endsWithTransaction, LOCK, making, NO_CHANGES, TRANSACTION } from './names.js'
-import type { CallChanges } from './state-reader.js'
+import type { CallChanges, StateReader } from './state-reader.js'
+
+export type StateFacts = Pick<SqlStatement, 'transactionAfter' | 'onlyLeavesState'>
+
+/** The members of `SqlStatements` that this folder uses. They are documented there. */
+export interface StateHost<T extends SqlTypes> {
+  readonly executor: { readonly clock: Clock; readonly log: OperatorLog }
+  readonly left: LeftStates
+  readonly stateReader: StateReader<T>
+  classify(text: string | undefined): T['classified']
+  stateFactsOf(classified: T['classified'], text: string | undefined): StateFacts
+  rowsOf(result: T['result']): readonly object[]
+}
 
 export interface StateChange extends CallChanges {
   /** Whether the text is a ROLLBACK, which needs no transaction to do what its caller wants. Default false. */
@@ -17,7 +30,7 @@ const BEGINS: StateChange = Object.freeze({ ...USES, makes: [TRANSACTION], isOnl
 
 /** `isContinued`: the connection has state of an earlier checkout, so it matters what an ordinary statement adds or ends. */
 export function stateChangeOf<T extends SqlTypes>(
-  statements: SqlStatements<T>,
+  statements: StateHost<T>,
   text: string | undefined,
   values: unknown,
   isContinued: boolean,
@@ -43,7 +56,7 @@ export function stateChangeOf<T extends SqlTypes>(
 
 /** Whether a statement of `pool.query()` may do nothing but leave state, which only a client can keep. */
 export function mayLeaveState<T extends SqlTypes>(
-  statements: SqlStatements<T>,
+  statements: StateHost<T>,
   text: string | undefined,
   classified: T['classified'],
 ): boolean {
@@ -54,7 +67,7 @@ export function mayLeaveState<T extends SqlTypes>(
 }
 
 function changesOf<T extends SqlTypes>(
-  { stateReader }: SqlStatements<T>,
+  { stateReader }: StateHost<T>,
   text: string,
   values: unknown,
   classified: T['classified'],

@@ -1,0 +1,51 @@
+/** The safety rules for state that stays with its caller. */
+import { mutantsOf, type SourceMutant } from './mutant.js'
+
+const testIn = (suite: string) => (name: string) =>
+  ['test/orm/left-state.long.test.ts', `unused state, on PostgreSQL ${suite} ${name}`] as const
+const ofOtherWork = testIn('outside requests and sessions')
+const ofCallers = testIn('of several callers')
+const LOCK_APART = ofOtherWork("a lock outlasts a job's tenant, which the next job does not get")
+const ROLE_REFUSED = ofOtherWork('the statement after SET ROLE ann is refused')
+
+export const LEFT_STATE_MUTANTS: readonly SourceMutant[] = [
+  ...mutantsOf('src/engines/sql/state/checkout-state.ts', [
+    ['tenant-continues-among-jobs', 'return isAbandoned || hasNewTenant', 'return isAbandoned', ROLE_REFUSED],
+    ['lost-state-is-not-refused', 'if (!lacks || isExpected) return', 'return', ROLE_REFUSED],
+    ['lock-passes-tenant-on', "isFor: 'unlocks' }", "isFor: 'all' }", LOCK_APART],
+    [
+      'abandoned-transaction-continues',
+      'const isAbandoned = this.#isUsed &&',
+      'const isAbandoned = false &&',
+      ofOtherWork('a transaction that a checkout has begun and used is rolled back'),
+    ],
+  ]),
+  ...mutantsOf('src/engines/sql/state/left-states.ts', [
+    [
+      'taken-connection-is-no-loss',
+      'this.#drop(wanted, true)',
+      'this.#drop(wanted, false)',
+      ofCallers('if another caller needs the connection, only the owner is refused, with {}'),
+    ],
+    [
+      'tenant-passes-between-sessions',
+      ' && !isOfOtherSession(entry)',
+      '',
+      ofCallers('a session keeps its tenant to itself, also within a request'),
+    ],
+    [
+      'aborted-request-loses-state-silently',
+      "caller.request?.end !== 'answered' || ",
+      '',
+      ofCallers('a handler is refused if its state has ended with the connection of its client'),
+    ],
+  ]),
+  ...mutantsOf('src/engines/sql/state/callers.ts', [
+    [
+      'finished-request-keeps-tenant',
+      'request !== undefined && request.end === undefined',
+      'request !== undefined',
+      ofCallers("jobs that inherit a finished request's context do not pass a tenant on"),
+    ],
+  ]),
+]
