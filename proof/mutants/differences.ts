@@ -5,10 +5,6 @@ const differing = (name: string) =>
   ['test/mysql/differing-replica.long.test.ts', `a replica that differs, on MariaDB ${name}`] as const
 const ZONES = differing('the primary serves CONVERT_TZ and views while only it has a zone')
 const ERRANT = differing('after a write to the replica, only the read pool uses it until the advice is followed')
-const LATER_UNICODE = [
-  'test/postgres/operation/collations.long.test.ts',
-  'a replica leaves while a later migration uses unicode',
-] as const
 
 export const DIFFERENCE_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/engines/mysql/statement/analyse.ts', [
@@ -51,7 +47,15 @@ export const DIFFERENCE_MUTANTS: readonly SourceMutant[] = [
       ],
     ],
   ]),
-  ...mutantsOf('src/engines/postgres/connections/identify/server-checks.ts', [
-    ['collations-asked-once', 'view.hasOtherLibraryThan(ofPrimary)', 'false', LATER_UNICODE],
+  ...mutantsOf('src/engines/postgres/server/collations.ts', [
+    [
+      'later-collation-not-compared',
+      'isCopyOfC ? [] : [own, other]',
+      '[]',
+      [
+        'src/engines/postgres/server/collations.test.ts',
+        'a collation that is newer than the primary’s answer has another library',
+      ],
+    ],
   ]),
 ]
