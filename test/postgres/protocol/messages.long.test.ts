@@ -31,6 +31,7 @@ const END = "SELECT 'the end'"
 const SHORT = [
   [/pg_control_system.*server_version_num/s, '<check>'],
   [/pg_last_wal_replay_lsn/, '<position>'],
+  [/tidemark_function_was_replaced/, '<function versions>'],
   [/^SELECT pg_catalog.pg_is_in_recovery\(\) AS recovering, NULL/, '<which server>'],
   [/AS flushed, .* AS started\s/, '<short position>'],
   [/AS started\s/, '<short which server>'],

@@ -27,7 +27,7 @@ beforeAll(async () => {
 })
 afterAll(() => cluster?.close())
 
-/** Each resolves to a function that runs the read at any lag, and returns the server's name. */
+/** Each resolves to a function that runs the read at any lag, and returns the server's name and the reason. */
 const READERS = {
   async library() {
     const db = await openDatabase(cluster, NEVER_STUCK)
@@ -35,7 +35,7 @@ const READERS = {
     return async () => {
       const session = db.session()
       await session.query(READ)
-      return session.lastOutcome?.node
+      return `${session.lastOutcome?.node}: ${session.lastOutcome?.reason}`
     }
   },
   async proxy() {
@@ -78,6 +78,10 @@ test.each(Object.entries(READERS))(
     await cluster.pause('replica-1')
     onTestFinished(() => cluster.resume('replica-1'))
     await cluster.query('primary', 'ALTER FUNCTION tide STABLE')
+    // The read is now offered to the replica, which refuses it for its older function.
+    await expect.poll(read).toMatch(/: behind$|was_replaced/)
+
+    await cluster.resume('replica-1')
     await expect.poll(read).toMatch(/^replica/)
   },
 )

@@ -19,9 +19,9 @@ const SCHEMA = `
   CREATE TABLE notes (id int);
   CREATE SEQUENCE numbers;
   CREATE MATERIALIZED VIEW totals AS SELECT 1 AS total;
-  CREATE FUNCTION put(text, text, boolean) RETURNS text LANGUAGE internal AS 'set_config_by_name';
-  CREATE FUNCTION take(bigint) RETURNS boolean LANGUAGE internal AS 'pg_try_advisory_lock_int8';
-  CREATE FUNCTION draw(regclass) RETURNS bigint LANGUAGE internal AS 'nextval_oid';
+  CREATE FUNCTION put(text, text, boolean) RETURNS text STABLE LANGUAGE internal AS 'set_config_by_name';
+  CREATE FUNCTION take(bigint) RETURNS boolean STABLE LANGUAGE internal AS 'pg_try_advisory_lock_int8';
+  CREATE FUNCTION draw(regclass) RETURNS bigint STABLE LANGUAGE internal AS 'nextval_oid';
   CREATE FUNCTION sly(divisor int) RETURNS int STABLE LANGUAGE plpgsql AS $$
     BEGIN PERFORM put('app.tenant', 'ann', false), take(9); RETURN 1 / divisor; END $$;
   CREATE FUNCTION drawn() RETURNS int STABLE LANGUAGE sql AS $$ SELECT draw('numbers')::int $$;
@@ -146,7 +146,7 @@ describe('code that the catalog takes for harmless', () => {
 describe('errors', () => {
   test.each([
     ...['28P01', '53300', '57P01', '40001', '55000', '42501'].map(code => [code, `SELECT fails('${code}')`]),
-    ['3D000', "SELECT pg_database_size('nope')"],
+    ['3D000', "SELECT has_database_privilege('nope', 'connect')"],
   ])('%s of a statement is retried on the primary, and is no failure of the replica', async (code, text) => {
     await open()
     const moved: unknown[] = []
