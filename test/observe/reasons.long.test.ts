@@ -77,3 +77,13 @@ test('db.stats() and db.reasons() agree with pg_stat_statements for a mixed load
   expect(sum(db.reasons().map(each => each.timeMs))).toBeCloseTo(onPrimaryMs, 1)
   expect(sum(db.reasons().map(each => each.timeShare))).toBeCloseTo(onPrimaryMs / timeMs.total, 1)
 }, 120_000)
+
+test('two wide reads of one table are listed apart, each with its table', async () => {
+  const db = await openFor(cluster)
+  const columns = Array.from({ length: 60 }, (_, n) => `"plain"."tenant" AS "plain_tenant${n}"`).join(', ')
+  for (const condition of ['tenant = $1', 'tenant <> $1'])
+    await db.pool.query(`SELECT ${columns} FROM plain WHERE ${condition}`, ['a'])
+
+  const texts = db.reasons().map(({ text }) => text)
+  expect(texts.sort()).toEqual(['SELECT … FROM plain WHERE tenant <> $1', 'SELECT … FROM plain WHERE tenant = $1'])
+})
