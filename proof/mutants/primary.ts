@@ -23,6 +23,14 @@ export const PRIMARY_MUTANTS: readonly SourceMutant[] = [
       ['src/core/failover/choose-primary.test.ts', 'a backup has connected as well'],
     ],
   ]),
+  ...mutantsOf('src/core/failover/choose-primary.ts', [
+    [
+      'cascade-breaks-tie',
+      'outranks(claim, inUse, witnesses)',
+      'outranks(claim, inUse, nodes)',
+      ['src/core/failover/choose-primary.test.ts', 'has inherited its decision'],
+    ],
+  ]),
   ...mutantsOf('src/core/failover/gtid-claims.ts', [
     [
       'crashed-primary-goes-on',

@@ -118,6 +118,11 @@ test.for<[string, string, Server[], Process?]>([
   ['incumbent: use a', 'a standby has kept its WAL receiver, beside a backup', [OLD, withSenders(2), CASCADING]],
   ['incumbent: use a', 'the same with pg_monitor', [OLD, withSenders(2, 1), CASCADING]],
   ['incumbent: use a', 'the cascading standby has stopped', [OLD, withSenders(0, 0), { ...CASCADING, unanswered: 1 }]],
+  [
+    'incumbent: use a',
+    'a stray with a cascading standby has inherited its decision',
+    [decided(OLD), decided({ ...WITH_CASCADE, isStray: true }), decided(CASCADING)],
+  ],
   ['incumbent: use a', 'beside the old primary', [NEW, OLD, OF_OLD]],
   ['incumbent: use a', 'the operator outweighs a standby', [decided(OLD, 1_000), NEW, OF_NEW]],
   ['incumbent: keep', 'it has missed two polls', [{ ...OLD, unanswered: 2 }, NEW]],

@@ -165,7 +165,9 @@ function decision(now: Running): Choice | undefined {
   const { inUse, own, live, candidates, nodes } = now
   // A primary that answers is polled first, since the candidate may be a stray. An operator's choice does not wait for that.
   const mustWait = (claim: Claim) => own !== undefined && candidates.includes(claim) && !isOperatorsChoice(claim, now)
-  const later = live.filter(claim => claim !== own && outranks(claim, inUse, nodes) && !mustWait(claim))
+  // A stray has inherited the primary's decision, and its cascading standbys must not break that tie.
+  const witnesses = withoutCascades(inUse, live, nodes)
+  const later = live.filter(claim => claim !== own && outranks(claim, inUse, witnesses) && !mustWait(claim))
   const newest = newestOf(later, ({ decided }) => decided)
   return newest && { ...use('decision', newest), passedOver: passedOverBy(newest, now) }
 }

@@ -42,12 +42,12 @@ export function withoutCascades(older: Claim, claims: readonly Claim[], nodes: r
 
 /** Whether all standbys of the server are known to have followed it since before its promotion. */
 export function hasOnlyCascade(claim: Claim, nodes: readonly Node[]): boolean {
-  const { senders, standbyUntil = Number.NEGATIVE_INFINITY, since } = claim
+  const { senders, standbyUntil, since } = claim
   const followers = followersOf(claim, nodes)
   if (followers.length === 0) return false
 
-  const hasReconnected = followers.some(({ position }) => position.pointedAt > standbyUntil)
-  const wasWatched = claim.standbyUntil !== undefined && followers.every(({ position }) => position.sourceSince < since)
+  const hasReconnected = followers.some(({ position }) => position.pointedAt > (standbyUntil ?? since))
+  const wasWatched = standbyUntil !== undefined && followers.every(({ position }) => position.sourceSince < since)
   if (senders?.sincePromotion === undefined) return wasWatched && !hasReconnected
 
   const olderSenders = senders.count - senders.sincePromotion
