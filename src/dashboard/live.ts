@@ -227,6 +227,7 @@ export class Live {
       remoteReads: sum(Object.values(reads.byRemoteRegion ?? {})),
       skippedReplica: writes.skippedReplica ?? 0,
       possiblyLost: sum(Object.values(lostWrites)),
+      unverifiedFailovers: sum(Object.values(failoverLosses?.byVerdict ?? {})),
       losingFailovers: failoverLosses?.byVerdict['possibly-lost'] ?? 0,
       failovers,
       waiting: this.#db.waiting,

@@ -244,10 +244,10 @@ const MEANINGS = {
 }
 
 /** No process sees the last commits before a failover, so it never knows that none was lost. */
-function lostWritesOf({ possiblyLost, losingFailovers, failovers }) {
+function lostWritesOf({ possiblyLost, losingFailovers, unverifiedFailovers }) {
   if (possiblyLost > 0) return [whole.format(possiblyLost), 'bad']
   if (losingFailovers > 0) return ['some', 'bad']
-  return failovers > 0 ? ['unknown', 'warn'] : ['0']
+  return unverifiedFailovers > 0 ? ['unknown', 'warn'] : ['0']
 }
 
 function showNumbers({ numbers }) {
