@@ -111,6 +111,7 @@ class Application {
       '/eventual': this.#route(() => undefined),
       '/occupy/primary': occupyRoute(() => promisePool(db).query(occupy)),
       '/occupy/replica': occupyRoute(() => db.eventual.query(occupy, undefined, { on: 'replica' })),
+      '/loss': (_, response) => send(response, 200, db.stats().failoverLosses?.last ?? {}),
       '/status': (_, response) => send(response, 200, db.status()),
     }
   }

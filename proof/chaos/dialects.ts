@@ -1,7 +1,11 @@
 /** The SQL of a chaos run, for each kind of database. Every write also notes in the table `audit` which value it replaced. */
 import { connect, type Socket } from 'node:net'
+import type { Readable } from 'node:stream'
+import { createConnection } from 'mysql2'
+import pg from 'pg'
 import { tableLogGrantsFor } from '../../src/engines/postgres/server/table-log-grants.js'
 import type { Cluster } from '../../src/testing/index.js'
+import { until } from '../../src/testing/until.js'
 import type { EngineName } from '../../src/verify/engines/tool-engine.js'
 
 export interface Dialect {
@@ -20,6 +24,10 @@ export interface Dialect {
   readonly occupy: string
   /** Makes a replica a primary. */
   readonly promote: readonly string[]
+  /** Makes a replica stream from the replica at this port, until it is rebuilt. */
+  cascade(cluster: Cluster, node: string, port: number): Promise<void>
+  /** Opens a replication connection, as a backup tool does. Resolves to the function that closes it. */
+  readLog(url: string): Promise<() => unknown>
   /** Whether a running primary can become a replica. */
   readonly demotes: boolean
 }
@@ -28,6 +36,8 @@ const POSTGRES_WRITE = `
   WITH changed AS (UPDATE item SET value = $2 WHERE key = $1 RETURNING old.value AS prev),
     noted AS (INSERT INTO audit (value, key, prev) SELECT $2, $1, prev FROM changed)
   SELECT prev FROM changed`
+
+const CASCADE_TIMEOUT_MS = 60_000
 
 const postgres: Dialect = {
   // If a client becomes unreachable during a transaction, the server must release its locks.
@@ -45,6 +55,20 @@ const postgres: Dialect = {
   plainWrite: POSTGRES_WRITE,
   occupy: 'SELECT pg_sleep(0.5)',
   promote: ['SELECT pg_promote()'],
+  async cascade(cluster, node, port) {
+    const [row] = await cluster.query<{ primary_conninfo: string }>(node, 'SHOW primary_conninfo')
+    await cluster.query(node, `ALTER SYSTEM SET primary_conninfo = ${pg.escapeLiteral(`${row!.primary_conninfo} port=${port}`)}`)
+    await cluster.query(node, 'SELECT pg_reload_conf()')
+    const isMoved = async () =>
+      (await cluster.query(node, 'SELECT FROM pg_stat_wal_receiver WHERE sender_port = $1', [port])).length > 0
+    await until(isMoved, { timeoutMs: CASCADE_TIMEOUT_MS, describe: () => `${node} was a cascading standby` })
+  },
+  async readLog(connectionString) {
+    const config = { connectionString, replication: 'true' }
+    const tool = new pg.Client(config).on('error', () => {})
+    await tool.connect()
+    return () => tool.end()
+  },
   demotes: false,
 }
 
@@ -72,6 +96,23 @@ const mysql: Dialect = {
   plainWrite: 'UPDATE item JOIN (SELECT ? AS k) AS given ON item.key = given.k SET item.value = ?',
   occupy: 'SELECT SLEEP(0.5)',
   promote: ['STOP REPLICA', 'RESET REPLICA ALL', 'SET GLOBAL read_only = OFF'],
+  async cascade(cluster, node, port) {
+    const change = `/*!80000 CHANGE REPLICATION SOURCE TO SOURCE_PORT = ${port} */ /*M! CHANGE MASTER TO MASTER_PORT = ${port} */`
+    for (const sql of ['STOP REPLICA', change, 'START REPLICA']) await cluster.query(node, sql)
+  },
+  async readLog(url) {
+    const tool = createConnection(url).on('error', () => {})
+    await tool
+      .promise()
+      .query("SET @master_binlog_checksum = 'NONE', @source_binlog_checksum = 'NONE', @mariadb_slave_capability = 4")
+    const fromStart = { serverId: 900, masterId: 0, filename: '', binlogPos: 4, flags: 0 }
+    const driver = tool as unknown as { createBinlogStream(options: typeof fromStart): Readable }
+    driver
+      .createBinlogStream(fromStart)
+      .on('error', () => {})
+      .resume()
+    return () => tool.destroy()
+  },
   demotes: true,
 }
 

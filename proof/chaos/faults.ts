@@ -1,7 +1,7 @@
 /** Starts and ends each kind of fault. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cluster } from '../../src/testing/cluster.js'
-import { lateName, promote, promoteBehind, promoteStray, promoteTwice, switchBack } from './promotion.js'
+import { backUpStray, lateName, promote, promoteBehind, promoteStray, promoteTwice, switchBack } from './promotion.js'
 import { type Router, untilRouters } from './routers.js'
 import type { Scene } from './scene.js'
 import type { FaultKind, PlannedFault, Target } from './schedule.js'
@@ -49,6 +49,7 @@ export const FAULTS: Readonly<Record<FaultKind, Fault>> = {
   promote: onCluster(promote),
   promoteBehind: onCluster(promoteBehind),
   promoteStray: onCluster(promoteStray),
+  backUpStray: onCluster(backUpStray),
   promoteTwice: onCluster(promoteTwice),
   switchBack: onCluster(switchBack),
   moveAddress: onCluster(moveAddress),

@@ -9,6 +9,7 @@
  * - Readers with `latest` and no token see everybody's writes, except lost ones. On PostgreSQL, one
  *   process uses `latestByTable`.
  * - Readers with commit wait see the writes that waited, on keys of their own. The other writers skip the wait.
+ * - The operator is told the span of time of a failover's lost writes.
  * - Every request gets an answer or an error within 15 seconds.
  *
  * With `--proxy`, the clients have no token, so lost writes are counted but not told.

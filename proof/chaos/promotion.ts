@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cluster } from '../../src/testing/cluster.js'
 import type { VersionRecord } from '../../src/testing/history/record.js'
-import { untilRouters } from './routers.js'
+import { untilLossReported, untilPolledAgain, untilRouters } from './routers.js'
 import type { Scene } from './scene.js'
 import type { PlannedFault } from './schedule.js'
 
@@ -57,11 +57,12 @@ export async function promoteBehind(
   const old = cluster.primary
   const [next, ahead] = inTurn(cluster, variant)
   await cluster.pauseReceiver(next)
-  await Promise.all([sleep(holdMs / 4), nextWrite()])
+  const [, lostBy] = await Promise.all([sleep(holdMs / 4), nextWrite().then(Date.now)])
   await cluster.kill(old)
   await cluster.promote(next)
   injected('promoteBehind')
   await untilKnown(next, routers)
+  await untilLossReported(routers, lostBy, RECOGNISED_TIMEOUT_MS)
   await sleep(holdMs)
   await cluster.rejoin(ahead)
   await cluster.start(old)
@@ -86,6 +87,27 @@ export async function promoteStray({ cluster, dialect, injected }: Scene, { hold
     await cluster.start(primary)
   }
   await cluster.rejoin(stray)
+}
+
+/**
+ * A replica with a cascading replica is promoted by mistake, and then a backup tool reads its log. Every router must keep the
+ * primary. Finally both replicas are rebuilt.
+ */
+export async function backUpStray(
+  { cluster, dialect, routers, injected }: Scene,
+  { holdMs, variant }: PlannedFault,
+): Promise<void> {
+  const [stray, cascading] = inTurn(cluster, variant)
+  await dialect.cascade(cluster, cascading, Number(new URL(cluster.url(stray, { direct: true })).port))
+  // The second answer of a node was asked for after the first, and so after the change.
+  for (const node of [cascading, cascading, stray, stray]) await untilPolledAgain(routers, node, RECOGNISED_TIMEOUT_MS)
+
+  for (const sql of dialect.promote) await cluster.query(stray, sql)
+  const endBackup = await dialect.readLog(cluster.url(stray, { direct: true }))
+  injected('backUpStray')
+  await sleep(holdMs)
+  await untilKnown(cluster.primary, routers).finally(endBackup)
+  for (const node of [cascading, stray]) await cluster.rejoin(node)
 }
 
 /**

@@ -51,6 +51,7 @@ export async function startProxyApplication(
     '/eventual': route(pools.eventual),
     '/occupy/primary': occupyRoute(() => pools.writing.query(dialect.occupy)),
     '/occupy/replica': occupyRoute(() => pools.eventual.query(dialect.occupy)),
+    '/loss': (_, response) => send(response, 200, proxy.db.stats().failoverLosses?.last ?? {}),
     '/status': (_, response) =>
       send(
         response,

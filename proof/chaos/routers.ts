@@ -2,6 +2,7 @@
 import { type ChildProcess, fork } from 'node:child_process'
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
+import type { FailoverLoss } from '../../src/core/events/failover-loss.js'
 import { freePort } from '../../src/testing/network/free-port.js'
 import { until } from '../../src/testing/until.js'
 import type { ToolNodeStatus } from '../../src/verify/engines/tool-engine.js'
@@ -133,6 +134,27 @@ export async function untilRouters(
     return held
   }
   await until(holds, { timeoutMs, describe: () => `${what}; the routers said ${last.map(describeStatus).join(' | ')}` })
+}
+
+/** Waits until every router has seen the node at a later position. That needs a stream of writes. */
+export async function untilPolledAgain(routers: readonly Router[], node: string, timeoutMs: number): Promise<void> {
+  const untilMoved = (router: Router) => {
+    const positions = new Set<unknown>()
+    const hasMoved = (status: readonly ToolNodeStatus[]) =>
+      positions.add(status.find(each => each.node === node)?.applied).size > 1
+    return untilRouters([router], hasMoved, `${node} was polled again`, timeoutMs)
+  }
+  await Promise.all(routers.map(untilMoved))
+}
+
+/** Waits until some router has reported a loss whose span of time includes `time`. Others may have started after the failover. */
+export async function untilLossReported(routers: readonly Router[], time: number, timeoutMs: number): Promise<void> {
+  const hasReported = async (router: Router) => {
+    const { from = 0, until = 0 } = (await router.get('/loss').catch(() => ({}))) as Partial<FailoverLoss>
+    return from <= time && time <= until
+  }
+  const holds = async () => (await Promise.all([sleep(POLL_INTERVAL_MS, false), ...routers.map(hasReported)])).includes(true)
+  await until(holds, { timeoutMs, describe: () => 'a router had reported the loss to the operator' })
 }
 
 /** What each router says of the nodes now. */

@@ -24,6 +24,7 @@ export const FAULT_TARGETS = {
   promote: ['cluster'],
   promoteBehind: ['cluster'],
   promoteStray: ['cluster'],
+  backUpStray: ['cluster'],
   promoteTwice: ['cluster'],
   switchBack: ['cluster'],
   moveAddress: ['cluster'],
@@ -64,11 +65,13 @@ type Placed = Pick<PlannedFault, 'kind' | 'target'>
  * the old   one would have to take it for the primary.
  * - A rebuild of a replica and a stopped or frozen primary: the copy needs a primary that answers.
  * - A moving address and a router that starts: it may find two addresses of one server, and then uses only one.
+ * - A stray with a cascading replica and a router that starts: on MySQL, only a process that was polling can tell it from a failover.
  */
 function collide(a: Placed, b: Placed): boolean {
   if (a.target === b.target) return true
   const starts = ({ kind }: Placed) => kind === 'restartRouter' || kind === 'killRouter'
-  if ((movesAddresses(a.kind) && starts(b)) || (movesAddresses(b.kind) && starts(a))) return true
+  const needsWatch = ({ kind }: Placed) => movesAddresses(kind) || kind === 'backUpStray'
+  if ((needsWatch(a) && starts(b)) || (needsWatch(b) && starts(a))) return true
   const isNode = ({ target }: Placed) => NODES.includes(target)
   if (a.target === 'cluster') return isNode(b)
   if (b.target === 'cluster') return isNode(a)

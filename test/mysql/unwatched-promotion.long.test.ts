@@ -1,6 +1,6 @@
 /** A replica is promoted while a process is idle or has not started, by mistake or in a failover: who gets its writes? */
-import { createConnection } from 'mysql2'
 import { expect, onTestFinished, test } from 'vitest'
+import { DIALECTS } from '../../proof/chaos/dialects.js'
 import type { Tidemark, TidemarkConfig } from '../../src/engines/mysql/index.js'
 import { type Cluster, startMysqlCluster } from '../../src/testing/index.js'
 import type { MysqlFlavor } from '../../src/testing/mysql/flavors.js'
@@ -42,12 +42,7 @@ async function writerOf(db: Tidemark): Promise<string | undefined> {
 
 /** Connects as a backup or CDC tool does, which the server lists among its replicas. */
 async function readBinaryLog(node: string): Promise<void> {
-  const tool = createConnection(cluster.url(node)).on('error', () => {})
-  onTestFinished(() => tool.destroy())
-  await tool
-    .promise()
-    .query("SET @master_binlog_checksum = 'NONE', @source_binlog_checksum = 'NONE', @mariadb_slave_capability = 4")
-  tool.createBinlogStream({ serverId: 900, masterId: 0, filename: '', binlogPos: 4, flags: 0 }).on('error', () => {})
+  onTestFinished(await DIALECTS.mysql.readLog(cluster.url(node)))
   const isListed = async () =>
     (await cluster.query(node, "SELECT id FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%'")).length === 2
   await until(isListed, 'the tool reads beside the replica')

@@ -1,6 +1,7 @@
 /** What the tools (`verify`, `chaos` and the other commands) need from a kind of database. Outside this folder they name none. */
 
 import type { DatabaseConfig } from '../../core/database/database-config.js'
+import type { Stats } from '../../core/events/stats.js'
 import type { Role } from '../../core/position/timeline.js'
 import type { Session } from '../../core/session/public-session.js'
 import type { SessionOptions, Tokens } from '../../core/session/session.js'
@@ -91,6 +92,7 @@ export interface ToolNodeStatus {
   readonly role: Role | undefined
   readonly usable: boolean
   readonly problem?: string | undefined
+  readonly applied?: string | undefined
 }
 
 /** What the `Tidemark` objects of all engines have. */
@@ -100,6 +102,7 @@ export interface ToolDatabase {
   readonly eventual: Queryable<{ readonly on: 'replica' }>
   readonly currentSession: ToolSession | undefined
   session(tokens?: Tokens, options?: SessionOptions): ToolSession
+  stats(): Stats
   status(): readonly ToolNodeStatus[]
   wake(): Promise<void>
   close(): Promise<void>
