@@ -211,11 +211,14 @@ export function describeReleasedState(clusterOf: () => Cluster): void {
     test('is accepted if it repeats a setting, also as the first statement', async () => {
       const { db, send } = await inZone('+02:00')
       await send("SET time_zone = '+02:00'")
+      await send('SET @@session.autocommit = ON, sql_safe_updates = FALSE')
+      await send('SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ')
       await send(`SET SESSION sql_mode = '${await scalar(db.session(), 'SELECT @@sql_mode')}'`)
       await send(`SET NAMES utf8mb4 COLLATE ${await scalar(db.session(), 'SELECT @@collation_connection')}`)
 
       const others = ["SET time_zone = '+00:00'", "SET time_zone = '+02:00', @a = 1", 'SET NAMES utf8mb4 COLLATE utf8mb4_bin']
-      for (const sql of others) await expect(send(sql)).rejects.toThrow(REFUSED)
+      const unlisted = ['SET sql_safe_updates = 1', 'SET SESSION TRANSACTION READ ONLY', 'SET timestamp = 1']
+      for (const sql of [...others, ...unlisted]) await expect(send(sql), sql).rejects.toThrow(REFUSED)
     })
 
     test('stays with its caller if it names only the character set, because that changes the collation', async () => {
