@@ -130,6 +130,9 @@ export const PRESSURE_MUTANTS: readonly SourceMutant[] = [
       ['test/rules/costly-reads.long.test.ts', 'a costly read waits for a replica, on PostgreSQL and sees the write before it'],
     ],
   ]),
+  ...mutantsOf('src/core/routing/router.ts', [
+    ['waiting-transaction-keeps-slot', ' || isTransactionOfReadPool(walk)', '', DEAD_REPLICA],
+  ]),
   ...mutantsOf('src/engines/sql/connections/read-pool-limit.ts', [
     ['read-pool-fills-primary', 'await queryLimits().catch(() => [])', '[] as ConnectionLimit[]', DEAD_REPLICA],
   ]),

@@ -5,6 +5,7 @@ import { BadDay, BURST, POOL_SIZE, WRITES } from '../../proof/pressure/bad-day.j
 import { openDatabase, wrap } from '../../proof/pressure/drivers.js'
 import { CURRENT_REPLICA, Servers } from '../../proof/pressure/servers.js'
 import { MAX_BEGUN } from '../../src/core/fairness/read-backlog.js'
+import { fastest } from '../../src/index.js'
 import { Link } from '../../src/testing/network/link.js'
 import { portOf, SECRET, withPort } from '../support/database.js'
 import { describeFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
@@ -46,7 +47,8 @@ function testFullPrimary(engine: 'postgres' | 'mysql') {
     const replica = withPort(servers.url(CURRENT_REPLICA), link.port)
     const config =
       engine === 'mysql' ? { uri: replica, connectionLimit: READ_POOL_SIZE } : { connectionString: replica, max: READ_POOL_SIZE }
-    const options = { guarantee: 'read-your-writes', secret: SECRET, logger: QUIET, pollTimeoutMs: PATIENCE_MS }
+    const ladder = [fastest({ maxInFlight: 2 })]
+    const options = { guarantee: 'read-your-writes', ladder, secret: SECRET, logger: QUIET, pollTimeoutMs: PATIENCE_MS }
     const db = await openDatabase({ engine, primary, replica, size: POOL_SIZE }, { primary, replicas: [{ config }], ...options })
     onTestFinished(() => db.close())
 

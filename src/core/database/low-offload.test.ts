@@ -48,6 +48,12 @@ test('names the statement that keeps most reads on the primary in the log, but n
   expect(watcher.notice?.details).toEqual([expect.stringMatching(/\(primary-only\)\. Declare read-only/)])
 })
 
+test('counts the reads of long chains, whatever their statements', () => {
+  const { lines, pass } = watch()
+  pass(3, ON_REPLICA, ...['a', 'b', 'c'].map((table): Read => [30, `SELECT * FROM ${table}`, 'long-chain']))
+  expect(lines).toEqual([expect.stringMatching(/served 75% .* \(long-chain\)/)])
+})
+
 test('names the statement that takes most of the time among many that are as frequent', () => {
   const { lines, pass } = watch()
   const cheap = ['a', 'b', 'c'].map((table): Read => [100, `SELECT * FROM ${table}`, 'transaction', 1])
