@@ -67,7 +67,7 @@ export class BadDay implements AsyncDisposable {
 
     await this.#whilePoolIsFull(async () => {
       const reads = Array.from({ length: BURST }, () => this.#pool.query(this.#read))
-      await this.#untilQueued(2 * MAX_BEGUN - WRITES)
+      await this.#untilQueued(MAX_BEGUN)
       notBegun = executor.backlogCount
       return reads
     })

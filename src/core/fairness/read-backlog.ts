@@ -12,7 +12,7 @@ import { MAX_TIMER_MS } from '../support/kinds.js'
 import { type Caller, FairQueue, type HasRoom, type Leave } from './fair-queue.js'
 
 /** With so many requests in progress, the backlog applies. Each caller may then begin as many again. */
-export const MAX_BEGUN = 1_000
+export const MAX_BEGUN = 500
 
 const hasRoom: HasRoom = (_taken, own) => own < MAX_BEGUN
 
