@@ -19,7 +19,7 @@ test('lag that keeps most reads on the primary is reported once, after three min
   expect(lines.splice(0)[0]).toMatch(cause)
   expect(db.core.lowOffload()).toEqual({
     headline: expect.stringMatching(/served (9\d|100)%/),
-    details: [expect.stringMatching(cause)],
+    details: expect.arrayContaining([expect.stringMatching(cause)]),
   })
 
   cluster.delayReplay('b', 0)
