@@ -11,7 +11,7 @@ const ROLE_REFUSED = ofOtherWork('the statement after SET ROLE ann is refused')
 export const LEFT_STATE_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/engines/sql/state/checkout-state.ts', [
     ['tenant-continues-among-jobs', 'return isAbandoned || hasNewTenant', 'return isAbandoned', ROLE_REFUSED],
-    ['lost-state-is-not-refused', 'if (!lacks || isExpected) return', 'return', ROLE_REFUSED],
+    ['lost-state-is-not-refused', '(lacks && !isExpected)', 'false', ROLE_REFUSED],
     ['lock-passes-tenant-on', "isFor: 'unlocks' }", "isFor: 'all' }", LOCK_APART],
     [
       'abandoned-transaction-continues',

@@ -133,6 +133,7 @@ function testOtherWork(servers: Servers): void {
 
     expect(await send(texts.setTenant('a'), texts.tenant)).toBe('a')
     expect([await send(texts.tenant), await locks()]).toEqual([null, 1])
+    await expect(send(texts.lock)).rejects.toMatchObject(REFUSAL)
     expect([Number(await send(texts.unlock)), await locks()]).toEqual([1, 0])
   })
 
@@ -144,6 +145,22 @@ function testOtherWork(servers: Servers): void {
     await expect(send(texts.tenant)).rejects.toMatchObject(REFUSAL)
     expect(await send(texts.tenant)).toBe(null)
   })
+
+  test('a lost temporary table gets its DROP refused, which would remove the real table', async () => {
+    const { send } = open(servers)
+    await send('CREATE TEMPORARY TABLE entries (n int)')
+
+    await send(texts.setTenant('a'), texts.tenant)
+    await expect(send('DROP TABLE entries')).rejects.toMatchObject(REFUSAL)
+  })
+
+  if (servers.engine === 'postgres') {
+    test('a setting outlasts a transaction that has undone it and was rolled back', async () => {
+      const { send } = open(servers)
+      for (const text of [servers.sql.setZone, 'BEGIN', 'RESET timezone', 'ROLLBACK']) await send(text)
+      expect(await send(texts.zone)).toBe('20')
+    })
+  }
 
   test.for([...texts.ofTenants, "SELECT set_tenant('a')", "CALL become('a')"])(
     'the statement after %s is refused',

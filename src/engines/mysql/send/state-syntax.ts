@@ -7,6 +7,7 @@ import {
   inSequence,
   LOCK,
   making,
+  NEXT_TRANSACTION,
   NO_CHANGES,
   namedMatches,
   TRANSACTION,
@@ -26,7 +27,8 @@ const COMMANDS: readonly (readonly [RegExp, Changes])[] = [
   [/^set\s+role\b/, making('role:role')],
   [/^set\s+names\s+'?utf8(?:mb[34])?'?$/, making(COLLATION)],
   [/^set\s+(?:names|char)/, making(CHARACTER_SET)],
-  [/^(?:set\s+transaction|xa\s+(?:start|begin))\b/, making(TRANSACTION)],
+  [/^set\s+transaction\b/, making(NEXT_TRANSACTION)],
+  [/^xa\s+(?:start|begin)\b/, making(TRANSACTION)],
   [/^(?:lock|flush\b.*\b(?:lock|export))\b/s, making('other:tables')],
   [/^unlock\b/, ending('other:tables')],
   [/^prepare\b/, making('other:prepared')],
@@ -40,6 +42,7 @@ export function stateSyntax(
   onPrimary: (work: (query: RunQuery) => Promise<Routine[]>) => Promise<Routine[]> | undefined,
 ): StateSyntax<MysqlTypes> {
   return {
+    isTransactional: false,
     skipped: /(?:--\s|#).*|\/\*[\s\S]*?(?:\*\/|$)|'[^'\\]*(?:\\[\s\S][^'\\]*)*'|"[^"\\]*(?:\\[\s\S][^"\\]*)*"/g,
     changesBy,
     variablesIn: statement => (statement.match(/@[\w$.]+/g) ?? []).map(name => `tenant:${name}`),

@@ -31,6 +31,7 @@ const CALL_OR_DO = /^(?:\s|--.*\n|\/\*.*?\*\/)*(?:call|do)\b/i
 const BARE_CALL = /^\s*select\s+(?!(?:pg_catalog\.)?set_config)(?:\*\s+from\s+)?[\w."]+\s*\((?!.*\b(?:from|set_config)\b)/is
 
 export const STATE_SYNTAX: StateSyntax<PostgresTypes> = {
+  isTransactional: true,
   skipped: /--.*|\/\*[\s\S]*?(?:\*\/|$)|'[^']*'/g,
 
   changesBy(statement) {
@@ -60,6 +61,9 @@ export const STATE_SYNTAX: StateSyntax<PostgresTypes> = {
     if (leaves === 'nothing') return false
     if (!statement.hasNames) return CALL_OR_DO.test(text) || (statement.kind === 'unknown' && BARE_CALL.test(text))
     if (statement.functions.length === 0 || statement.onlyChangesSession || !(isPending || reachesCode)) return false
+
+    // The parser has judged a text that makes settings itself.
+    if (!isAnywhere && statement.sets.length > 0) return false
 
     // Until the catalog has answered, any read with a function might leave state.
     return isAnywhere || (statement.kind === 'read' && (statement.relations.length === 0 || !isPending))

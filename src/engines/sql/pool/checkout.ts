@@ -416,7 +416,7 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     const change = this.own.before(text, values, this.inTransaction)
     if (change === undefined || text === undefined) return this.runNow(input, values, options)
 
-    if (this.own.unlocksElsewhere(change)) {
+    if (this.own.unlocksElsewhere({ text, values }, change)) {
       const { share, side } = this.#options
       const scope = this.#options.scope(text)
       return this.statements.runOnClient(scope, input, values, { ...options, share, side }, true).then(result => ({ result }))

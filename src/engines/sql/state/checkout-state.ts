@@ -8,16 +8,18 @@
  * - A reset removes everything. So if a tenant must go, the state that the checkout has continued is lost too. Only a lock can stay,
  *   on a connection that runs nothing but unlocks from then on.
  */
+import { isDeepStrictEqual } from 'node:util'
 import { ConfigurationError } from '../../../core/support/errors.js'
 import type { SqlTypes } from '../statement/sql-types.js'
 import type { Caller } from './callers.js'
 import type { Left, LeftConnection, Loss, Repeated } from './left-states.js'
-import { COLLATION, endsWithTransaction, includes, isOfTenant, LOCK, TRANSACTION } from './names.js'
+import { COLLATION, endsWithTransaction, hasHistory, includes, isOfTenant, LOCK, NEXT_TRANSACTION, TRANSACTION } from './names.js'
 import { lockCountOf, type StateChange, type StateHost, stateChangeOf } from './state-change.js'
 
 /** Nothing else would end {@link COLLATION}, and a worker that begins with a migration would never read from a replica. */
 const COLLATION_MS = 10_000
 const MAX_REPEATED = 100
+const NO_LOCKS: readonly Repeated[] = []
 const LOST =
   'an earlier statement has left a role, a setting, a lock or a transaction on a connection that was released and has been reset since, ' +
   'so this statement would run without it. Send statements that belong together on one checked-out connection'
@@ -42,6 +44,7 @@ export class CheckoutState<T extends SqlTypes> {
   #names: Map<string, number> | undefined
   #own: Set<string> | undefined
   #repeated: readonly Repeated[] | undefined
+  #locks: readonly Repeated[] = NO_LOCKS
   #isUsed = false
 
   /** Like a plain pool, this chooses the connection at the checkout, so a client that is out already gets no later state. */
@@ -55,6 +58,7 @@ export class CheckoutState<T extends SqlTypes> {
     this.#loss = statements.left.lossOf(caller)
     this.#names = this.#earlier && new Map(this.#earlier.names)
     this.#repeated = this.#earlier?.repeated
+    this.#locks = this.#earlier?.locks ?? NO_LOCKS
   }
 
   /** Whether nothing that the checkout does can stay with its caller any more. */
@@ -81,7 +85,10 @@ export class CheckoutState<T extends SqlTypes> {
   /** Call it before each statement, and pass a result to {@link after}. Throws if the statement would lack lost state. */
   before(text: string | undefined, values: unknown, inTransaction: boolean): StateChange | undefined {
     const isContinued = this.#earlier !== undefined
-    const change = stateChangeOf(this.#statements, text, values, isContinued)
+    const found = stateChangeOf(this.#statements, text, values, isContinued)
+    // A ROLLBACK may bring back what the statement ends, so that state stays with the caller.
+    const mayComeBack = inTransaction && found.ends.length > 0 && this.#statements.stateReader.syntax.isTransactional
+    const change = mayComeBack ? { ...found, ends: found.ends.filter(end => includes(end, LOCK)) } : found
     if (this.#loss !== undefined) this.#refuseIfLost(this.#loss, change)
 
     // A lookup is not worth a query in each transaction that begins with a call.
@@ -90,10 +97,15 @@ export class CheckoutState<T extends SqlTypes> {
     return this.isSettled ? undefined : change
   }
 
-  /** Whether the statement must run on the connection that only holds the caller's lock. */
-  unlocksElsewhere({ isOnly, makes, ends }: StateChange): boolean {
-    const isUnlock = isOnly && makes.length === 0 && ends.some(end => includes(end, LOCK))
-    return isUnlock && !this.#names?.has(LOCK) && this.#statements.left.hasLockApart(this.#caller!)
+  /**
+   * Whether the statement must run on the connection that only holds the caller's lock. Throws if it takes that lock again, because
+   * it would wait for its own caller here, and there it would share the lock with other jobs.
+   */
+  unlocksElsewhere(sent: Repeated, { isOnly, makes, ends }: StateChange): boolean {
+    const isAboutLock = isOnly && [...makes, ...ends].some(name => includes(name, LOCK)) && !this.#names?.has(LOCK)
+    const locks = isAboutLock && this.#caller !== undefined ? this.#statements.left.locksApart(this.#caller) : []
+    if (locks.some(lock => isDeepStrictEqual(lock, sent))) throw this.#refusal()
+    return locks.length > 0 && makes.length === 0
   }
 
   /** Call it when the statement has succeeded. Returns a promise if its routines must be looked up first. */
@@ -131,7 +143,7 @@ export class CheckoutState<T extends SqlTypes> {
     const onPrimary = connection?.onPrimary ? connection : undefined
     if (this.#pending === 'repeated') return earlier && { ...earlier, connection: onPrimary }
 
-    const own = this.#forgetEnded(names, connection?.inTransaction === true || unsent.length > 0)
+    const own = this.#forgetEnded(names, connection?.inTransaction === true)
     if (names.size === 0) return undefined
     if (this.#mustReset(caller, own, connection)) return this.#afterReset(caller, names, own, connection)
 
@@ -141,7 +153,8 @@ export class CheckoutState<T extends SqlTypes> {
 
     const repeated = onPrimary ? unsent.map(text => ({ text, values: undefined })) : (this.#repeated ?? [])
     const isFor = own.some(isOfTenant) ? 'session' : (earlier?.isFor ?? 'all')
-    return { names, connection: onPrimary, repeated, madeAt, wasUsed: this.#isUsed || earlier?.wasUsed === true, isFor }
+    const wasUsed = this.#isUsed || earlier?.wasUsed === true
+    return { names, connection: onPrimary, repeated, locks: this.#locks, madeAt, wasUsed, isFor }
   }
 
   #noteOwn(makes: readonly string[]): void {
@@ -149,20 +162,25 @@ export class CheckoutState<T extends SqlTypes> {
   }
 
   #refuseIfLost(loss: Loss, change: StateChange): void {
-    for (const name of loss) {
-      if (change.ends.some(end => includes(end, name)) || (change.rollsBack && endsWithTransaction(name))) loss.delete(name)
+    for (const [name, mayBeRemade] of loss) {
+      const isUndone = change.isOnly && mayBeRemade && change.ends.some(end => includes(end, name))
+      if (isUndone || (change.rollsBack && endsWithTransaction(name))) loss.delete(name)
     }
-    if (change.isOnly || change.rollsBack) return
 
-    const lacks = loss.values().some(name => !this.#names?.has(name) && !change.makes.includes(name))
-    const isExpected = this.#caller?.continues !== 'all' && this.#statements.left.isTenantSetup(loss)
+    const isFinal = loss.values().some(mayBeRemade => !mayBeRemade)
+    if (change.rollsBack || (change.isOnly && !isFinal)) return
+
+    const lacks = loss.keys().some(name => !this.#names?.has(name) && !change.makes.includes(name))
+    const isExpected = this.#caller?.continues !== 'all' && this.#statements.left.isTenantSetup(loss.keys())
     this.#loss = undefined
     loss.clear()
-    if (!lacks || isExpected) return
+    if (isFinal || (lacks && !isExpected)) throw this.#refusal()
+  }
 
+  #refusal(): Error {
     const error = new ConfigurationError(LOST)
     this.#statements.executor.log.once('lost-state', `a statement was refused: ${LOST}`, error)
-    throw error
+    return error
   }
 
   #apply(sent: Repeated, change: StateChange, result: T['result']): void {
@@ -176,9 +194,11 @@ export class CheckoutState<T extends SqlTypes> {
     const locks = (names.has(LOCK) ? heldLocks : 0) + taken - lockCountOf(change.ends, rows)
     const makes = change.makes.filter(name => name !== LOCK || taken > 0)
     for (const name of makes) names.set(name, 1)
+    if (makes.includes(TRANSACTION)) names.delete(NEXT_TRANSACTION)
     this.#noteOwn(makes)
     if (locks > 0) names.set(LOCK, locks)
     else names.delete(LOCK)
+    if (taken > 0) this.#locks = [...this.#locks, sent].slice(-MAX_REPEATED)
 
     if (change.isOnly) this.#repeated = [...(this.#repeated ?? []), sent].slice(-MAX_REPEATED)
     else this.noteUse()
@@ -224,9 +244,9 @@ export class CheckoutState<T extends SqlTypes> {
     if (locks !== undefined) names.delete(LOCK)
 
     const groups = Map.groupBy(names.keys(), name => own.includes(name) && !earlier?.names.has(name))
-    for (const group of groups.values()) {
-      if (left.isTenantSetup(group)) left.logUnused()
-      else left.lose(caller, group)
+    for (const [isNew, group] of groups) {
+      if (left.isTenantSetup(group) && (isNew || !group.some(hasHistory))) left.logUnused()
+      else left.lose(caller, group, isNew)
     }
 
     if (earlier === undefined || locks === undefined) return undefined

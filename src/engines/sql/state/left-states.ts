@@ -15,7 +15,7 @@ import type { OperatorLog } from '../../../core/events/operator-log.js'
 import type { Clock, Timer } from '../../../core/support/clock.js'
 import { RecentMap } from '../../../core/support/recent-map.js'
 import { type Caller, Callers } from './callers.js'
-import { COLLATION, isOfTenant, TRANSACTION } from './names.js'
+import { COLLATION, hasHistory, isOfTenant, TRANSACTION } from './names.js'
 
 /** A script's next statement comes at once, so this pause lets it continue even while others wait. */
 const GRACE_MS = 10
@@ -50,6 +50,8 @@ export interface Left {
   readonly connection: LeftConnection | undefined
   /** The statements that make the part of the state which is not on that connection. */
   readonly repeated: readonly Repeated[]
+  /** The statements that have taken its locks. */
+  readonly locks: readonly Repeated[]
   /** When the last of the state was made. */
   readonly madeAt: number
   /** Whether a statement has run with the state. */
@@ -58,8 +60,8 @@ export interface Left {
   readonly isFor: 'all' | 'session' | 'unlocks'
 }
 
-/** The names of state that is gone, although the caller may still rely on it. */
-export type Loss = Set<string>
+/** The names of state that is gone, although the caller may still rely on it. Each says whether making it again will do. */
+export type Loss = Map<string, boolean>
 
 interface Entry {
   readonly caller: Caller
@@ -107,8 +109,9 @@ export class LeftStates {
     return entry.left
   }
 
-  hasLockApart(caller: Caller): boolean {
-    return this.#entriesOf(caller).some(({ left }) => left?.isFor === 'unlocks')
+  /** The statements that have taken the locks on the caller's connections which run nothing but unlocks. */
+  locksApart(caller: Caller): readonly Repeated[] {
+    return this.#entriesOf(caller).flatMap(({ left }) => (left?.isFor === 'unlocks' ? left.locks : []))
   }
 
   /** Empty the result once the caller has been told, or has made that state again. */
@@ -134,10 +137,11 @@ export class LeftStates {
     this.#sweepIn(GRACE_MS)
   }
 
-  /** Refuses the caller's next statement, unless it makes this state itself. */
-  lose(caller: Caller, names: Iterable<string>): void {
+  /** Refuses the caller's next statement, unless it makes this state itself. `isNew`: no other checkout has had the state. */
+  lose(caller: Caller, names: Iterable<string>, isNew = false): void {
     const earlier = this.lossOf(caller)
-    const loss = new Set([...(earlier ?? []), ...names])
+    const loss: Loss = new Map(earlier)
+    for (const name of names) loss.set(name, loss.get(name) !== false && (isNew || !hasHistory(name)))
     loss.delete(COLLATION)
 
     const replaced = this.#byCaller.get(caller.key)?.find(entry => earlier !== undefined && entry.loss === earlier)

@@ -1,6 +1,8 @@
 /** Names for the kinds of connection state, as `kind:detail`. A name that ends with its colon stands for all of that kind. */
 
 export const TRANSACTION = 'transaction:open'
+/** MySQL's `SET TRANSACTION`. Only a BEGIN shows for certain that it has been used up. */
+export const NEXT_TRANSACTION = 'other:next-transaction'
 /** The session's advisory or named locks, which are counted. */
 export const LOCK = 'lock:named'
 /** MySQL's `SET NAMES` with the driver's character set, which changes only the collation of literals. Schema tools never undo it. */
@@ -10,6 +12,9 @@ export const COLLATION = 'collation:connection'
 export const isOfTenant = (name: string): boolean => /^(?:role|tenant|local):/.test(name)
 
 export const endsWithTransaction = (name: string): boolean => name === TRANSACTION || name.startsWith('local:')
+
+/** State that is not the same when it is made again, because work may have been done with it. */
+export const hasHistory = (name: string): boolean => /^(?:transaction|lock|temporary):/.test(name)
 
 /** State that a script makes for its own next statements. Nobody means it for all connections, as they may a time zone. */
 export const isForScript = (name: string): boolean => /^(?:check|temporary|collation):/.test(name)

@@ -22,6 +22,8 @@ export interface Routine {
 
 /** What differs between the engines. */
 export interface StateSyntax<T extends SqlTypes> {
+  /** Whether a rollback restores settings and temporary tables. */
+  readonly isTransactional: boolean
   /** A global pattern for comments and strings. */
   readonly skipped: RegExp
   /** For one statement in lower case, without comments. Strings are empty unless they are a name, or begin with SET. */
