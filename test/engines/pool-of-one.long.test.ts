@@ -38,16 +38,17 @@ function testPoolOfOne(start: () => Promise<Cluster>, openEngine) {
       logger: { warn: line => lines.push(line) },
     })
     onTestFinished(() => pool.db.close())
-    return { ...pool, warnings: () => lines.filter(line => line.includes('open transaction')) }
+    return { ...pool, warnings: () => lines.filter(line => /open transaction|uncommitted writes/.test(line)) }
   }
 
   describe.each([[[]], [['replica-1']]])('with the replicas %j', replicas => {
     test('a release that ends a transaction is logged once', async () => {
       const pool = await open(replicas)
 
-      for (const sql of ['BEGIN', 'ROLLBACK', 'BEGIN', 'ROLLBACK']) {
+      for (const id of [2, 3]) {
         const client = await pool.connect()
-        await client.query(sql)
+        await client.query('BEGIN')
+        await client.query(`insert into notes values (${id})`)
         client.release()
       }
 

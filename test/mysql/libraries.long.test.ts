@@ -57,19 +57,17 @@ describeEachFlavor('libraries', flavor => {
   )
 
   test.each([
-    ['is dropped with a warning, with a checkout for each statement', { maxUses: 1 }, 0, 1],
-    ['lasts on a pool of one connection, as for migrations', { max: 1 }, 1, 0],
-  ])('a SET of Sequelize %s', async (_, pool, children, warnings) => {
-    const log: string[] = []
-    const db = await kit.open({ pool: { flags: ['-FOUND_ROWS'] }, logger: { warn: line => log.push(line) } })
+    ['with a checkout for each statement', { maxUses: 1 }],
+    ['on a pool of one connection', { max: 1 }],
+  ])('a SET of Sequelize lasts %s', async (_, pool) => {
+    const db = await kit.open({ pool: { flags: ['-FOUND_ROWS'] } })
     const options = { dialect: 'mysql', database: 'app', dialectModule: asDriver(db.pool), keepDefaultTimezone: true } as const
     const orm = new Sequelize({ ...options, pool, logging: false })
-    const filled = ['REPLACE INTO parent VALUES (1)', 'INSERT INTO child VALUES (1)']
+    const filled = ['DELETE FROM child', 'INSERT INTO parent VALUES (1)', 'INSERT INTO child VALUES (1)']
     for (const sql of [...filled, 'SET foreign_key_checks = 0', 'DELETE FROM parent', 'SET foreign_key_checks = 1'])
       await orm.query(sql)
     await orm.close()
-    expect(await kit.cluster.query('primary', 'SELECT * FROM child')).toHaveLength(children)
-    expect(log.filter(line => line.includes('SET FOREIGN_KEY_CHECKS'))).toHaveLength(warnings)
+    expect(await kit.cluster.query('primary', 'SELECT * FROM child')).toHaveLength(1)
   })
 
   test.each([

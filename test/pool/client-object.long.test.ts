@@ -434,6 +434,7 @@ describe('a transaction', () => {
     await withClient(session.pool, async client => {
       await client.query('begin')
       expect(isUncertain()).toBe(true)
+      await client.query('select 1')
     })
     expect(isUncertain()).toBe(false)
   })

@@ -41,7 +41,10 @@ export function sendersOf({ db, url }: Application, engine: Engine): Record<stri
       const client = await driver.checkOut(db.pool)
       try {
         if (first !== undefined) await client.query(first)
-        return await inSession(() => run(client, sql), beforeStatement)
+        const sent = await inSession(() => run(client, sql), beforeStatement)
+        // Unused state would pass to the next cell.
+        await client.query('SELECT 1')
+        return sent
       } finally {
         client.release()
       }
