@@ -250,6 +250,7 @@ describe('tidemark status', () => {
   test('it names the tables whose commits a lagging replica lacks', async () => {
     await cluster.query('primary', (await cli.run(['grants', 'postgres'])).stdout)
     await cluster.query('primary', 'create table visits (n int); create table orders (n int); create table products (n int)')
+    await cluster.caughtUp()
     await whilePaused(cluster, async () => {
       for (const table of ['orders', 'visits', 'visits']) await cluster.query('primary', `insert into ${table} values (1), (2)`)
       const { stdout } = await cli.run(['status', ...cluster.urls])

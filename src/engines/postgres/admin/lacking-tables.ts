@@ -54,9 +54,10 @@ async function committedSince(client: pg.Client, lsn: string): Promise<LackingTa
   return commits
 }
 
-/** The finding for a standby whose lag is longer than reads wait. */
-export function lackingTablesProblems(tables: LackingTables | undefined, { usable, stalenessMs = 0 }: ServerStatus): Problem[] {
-  if (tables === undefined || tables.size === 0 || !usable || stalenessMs <= LATEST_WAIT_MS) return []
+/** The finding for a standby whose lag is longer than reads wait, or too long to have been measured. */
+export function lackingTablesProblems(tables: LackingTables | undefined, { usable, stalenessMs }: ServerStatus): Problem[] {
+  const isClose = stalenessMs !== undefined && stalenessMs <= LATEST_WAIT_MS
+  if (tables === undefined || tables.size === 0 || !usable || isClose) return []
 
   const named = [...tables].toSorted(([, a], [, b]) => b - a).map(([table, commits]) => `${table} (${commits})`)
   const more = named.length > MAX_NAMED ? ` and ${named.length - MAX_NAMED} more` : ''
