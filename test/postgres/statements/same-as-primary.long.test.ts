@@ -3,7 +3,7 @@ import type pg from 'pg'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import type { Tidemark } from '../../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
-import { clientOf, proxyOf, untilOnReplica } from '../../proxy/fixtures.js'
+import { clientOf, proxyOf, servedBy } from '../../proxy/fixtures.js'
 import { NEVER_STUCK, openWaiting, until } from '../../support/database.js'
 import { onReplica, whilePaused } from '../../support/replicas.js'
 
@@ -50,7 +50,7 @@ describe('a replica with another version of a function leaves the read to the pr
     async 'the proxy'() {
       const client = await clientOf((await proxyOf({ nodes: cluster.urls })).url)
       await client.query("set tidemark.guarantee = 'eventual'")
-      await untilOnReplica(client, 'table changes')
+      await until(async () => /^replica|was_replaced/.test(await servedBy(client, READ)), 'the read is offered to the replica')
       return () => client.query(`${READ} where $1`, [true])
     },
   }
