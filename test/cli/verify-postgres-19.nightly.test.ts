@@ -52,7 +52,8 @@ test.runIf(HAS_BUILD)(
     await cluster.caughtUp()
 
     await cluster.freeze('primary')
-    await cluster.query('replica-2', 'SELECT pg_terminate_backend(pid) FROM pg_stat_wal_receiver')
+    const [receiver] = await cluster.query<{ pid: number }>('replica-2', 'SELECT pid FROM pg_stat_wal_receiver')
+    process.kill(receiver!.pid, 'SIGTERM')
     const connecting = () => cluster.query('replica-2', "SELECT FROM pg_stat_wal_receiver WHERE status = 'connecting'")
     await until(async () => (await connecting()).length === 1, 'the standby is connecting')
     await cluster.promote('replica-1', { repoint: false })
