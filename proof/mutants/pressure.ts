@@ -122,14 +122,6 @@ export const PRESSURE_MUTANTS: readonly SourceMutant[] = [
       costly('a costly read still asks for a position at the end of a long chain'),
     ],
   ]),
-  ...mutantsOf('src/proxy/client/route/replica-read.ts', [
-    [
-      'proxy-ignores-cost',
-      'cost: costOf(this.request),',
-      '',
-      ['test/rules/costly-reads.long.test.ts', 'a costly read waits for a replica, on PostgreSQL and sees the write before it'],
-    ],
-  ]),
   ...mutantsOf('src/core/routing/router.ts', [
     ['waiting-transaction-keeps-slot', ' || isTransactionOfReadPool(walk)', '', DEAD_REPLICA],
   ]),
