@@ -24,8 +24,11 @@ export interface Dialect {
   readonly occupy: string
   /** Makes a replica a primary. */
   readonly promote: readonly string[]
-  /** Makes a replica stream from the replica at this port, until it is rebuilt. */
-  cascade(cluster: Cluster, node: string, port: number): Promise<void>
+  /**
+   * Makes a replica stream from the replica at this port, until it is rebuilt. Absent on MySQL, where a running process takes
+   * that change of source for the operator's choice of the next primary.
+   */
+  cascade?(cluster: Cluster, node: string, port: number): Promise<void>
   /** Opens a replication connection, as a backup tool does. Resolves to the function that closes it. */
   readLog(url: string): Promise<() => unknown>
   /** Whether a running primary can become a replica. */
@@ -96,10 +99,6 @@ const mysql: Dialect = {
   plainWrite: 'UPDATE item JOIN (SELECT ? AS k) AS given ON item.key = given.k SET item.value = ?',
   occupy: 'SELECT SLEEP(0.5)',
   promote: ['STOP REPLICA', 'RESET REPLICA ALL', 'SET GLOBAL read_only = OFF'],
-  async cascade(cluster, node, port) {
-    const change = `/*!80000 CHANGE REPLICATION SOURCE TO SOURCE_PORT = ${port} */ /*M! CHANGE MASTER TO MASTER_PORT = ${port} */`
-    for (const sql of ['STOP REPLICA', change, 'START REPLICA']) await cluster.query(node, sql)
-  },
   async readLog(url) {
     const tool = createConnection(url).on('error', () => {})
     await tool

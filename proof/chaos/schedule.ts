@@ -65,7 +65,7 @@ type Placed = Pick<PlannedFault, 'kind' | 'target'>
  * the old   one would have to take it for the primary.
  * - A rebuild of a replica and a stopped or frozen primary: the copy needs a primary that answers.
  * - A moving address and a router that starts: it may find two addresses of one server, and then uses only one.
- * - A stray with a cascading replica and a router that starts: on MySQL, only a process that was polling can tell it from a failover.
+ * - A stray that is backed up and a router that starts: only a process that was polling is sure to keep the primary.
  */
 function collide(a: Placed, b: Placed): boolean {
   if (a.target === b.target) return true
