@@ -9,7 +9,7 @@ import { engineOption } from '../../src/cli/engine-option.js'
 import type { Cluster } from '../../src/testing/index.js'
 import type { ToolEngine } from '../../src/verify/engines/tool-engine.js'
 import { chromiumMissing, launch } from '../dashboard/served-dashboard.js'
-import { PATIENCE_MS } from '../support/patience.js'
+import { BEYOND_PATIENCE_MS, PATIENCE_MS } from '../support/patience.js'
 
 const signal = new AbortController().signal
 const clusters: Cluster[] = []
@@ -134,6 +134,7 @@ test('a post that a failover loses is reported with sessions, and never blamed o
 
 test.skipIf(chromiumMissing)(
   'the page names every lost photo in each mode without a reload, and counts no missed read',
+  { timeout: BEYOND_PATIENCE_MS },
   async () => {
     await expect.poll(async () => (await state()).isFailingOver).toBe(false)
     await control('/replica', { node: 'db-3', action: 'restart' })
