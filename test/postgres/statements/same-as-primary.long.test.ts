@@ -5,7 +5,7 @@ import type { Tidemark } from '../../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { clientOf, proxyOf, servedBy } from '../../proxy/fixtures.js'
 import { NEVER_STUCK, openWaiting, until } from '../../support/database.js'
-import { onReplica, whilePaused } from '../../support/replicas.js'
+import { whilePaused } from '../../support/replicas.js'
 
 let cluster: Cluster
 let db: Tidemark
@@ -86,7 +86,7 @@ describe('now() in a read-only transaction', () => {
     ['as its first read', []],
     ['after another read', ['select count(at) from changes']],
   ])('stays the same when the replica falls behind: %s', async (_, earlier) => {
-    for (const text of [UP_TO_NOW, ...earlier]) await onReplica(() => db.pool.query(text))
+    for (const text of [UP_TO_NOW, ...earlier]) await db.pool.query(text)
 
     await reading(db.pool, async client => {
       for (const text of earlier) await client.query(text)
@@ -98,7 +98,7 @@ describe('now() in a read-only transaction', () => {
   test('is not later than its reads, and such a transaction runs on the primary from then on', async () => {
     const CHANGES = 'select count(*)::int, pg_is_in_recovery() as on_replica from changes'
     const sync = (client: pg.PoolClient) => rowOf(client, CHANGES)
-    await onReplica(() => db.pool.query(CHANGES))
+    await db.pool.query(CHANGES)
 
     await until(
       () =>
