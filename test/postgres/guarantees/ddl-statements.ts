@@ -6,6 +6,7 @@ export const SCHEMA = `
   CREATE ROLE somebody;
   CREATE TABLE measured (a int, b int, long text);
   INSERT INTO measured SELECT i, i % 7, (SELECT string_agg(md5((i * j)::text), '') FROM generate_series(1, 25) j) FROM generate_series(1, 300) i;
+  CREATE INDEX older ON measured (a); CREATE INDEX oldest ON measured (b);
   CREATE STATISTICS measured_together ON a, b, long FROM measured`
 
 /** They change no result of a read that names no catalog. */
@@ -103,10 +104,10 @@ export const SCHEMA_CHANGES = lines(`
   VACUUM FULL pg_class
   VACUUM FULL pg_statistic
   REINDEX TABLE t
-  REINDEX INDEX CONCURRENTLY measured_a
-  ALTER INDEX measured_a RENAME TO measured_first
+  REINDEX INDEX CONCURRENTLY older
+  ALTER INDEX older RENAME TO measured_first
   DROP INDEX measured_first
-  DROP INDEX CONCURRENTLY measured_b
+  DROP INDEX CONCURRENTLY oldest
   CREATE TABLESPACE space LOCATION ''
   ALTER TABLE heir SET TABLESPACE space
   ALTER TABLESPACE space RENAME TO room
