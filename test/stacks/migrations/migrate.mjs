@@ -88,7 +88,7 @@ async function useSchemaTools({ schema }) {
   await call('clear')
   await call('drop')
   await sendAll(text => schema.execute(`${text};`), CREATE)
-  await schema.execute('delete from parents;', { wrap: true })
+  await schema.execute('delete from parents;\n', { wrap: true })
 }
 
 async function knexMigration(config) {
