@@ -93,7 +93,7 @@ const MAY_USE: Record<string, { readonly layers: readonly string[]; readonly pac
 const DRIVERS = ['pg', 'mysql2']
 const ENGINE_ROOMS = ['statement', 'server', 'driver', 'connections', 'send', 'pool', 'tables', 'admin']
 /** The folders of `engines/sql`, from the ground up. Its `admin` and the files at its top may use all of them. */
-const SQL_FOLDERS = ['statement', 'options', 'connections', 'tables', 'send', 'pool']
+const SQL_FOLDERS = ['statement', 'options', 'connections', 'tables', 'state', 'send', 'pool']
 /** The folders of `engines/postgres`, from the ground up. The files at its top are not ranked. */
 const POSTGRES_FOLDERS = [
   'statement/text',

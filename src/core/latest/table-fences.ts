@@ -8,14 +8,18 @@
 import type { EngineNode, Lease } from '../execution/engine.js'
 import type { ExecutionContext } from '../execution/execution-context.js'
 import type { Node } from '../node/node.js'
-import type { RouteOptions } from '../read/read-options.js'
 import type { Fence } from '../routing/fence.js'
 import { isReadable } from '../routing/pick-replica.js'
+import type { ReadCost } from '../routing/read-cost.js'
 import { LATEST_WAIT_MS } from '../routing/wait-allowance.js'
 import type { Latest } from './log-follower.js'
 import type { PositionQueries } from './position-queries.js'
 
-type TableRead = Pick<RouteOptions, 'tables' | 'cost'>
+/** See `RouteOptions`. */
+export interface TableRead {
+  readonly tables?: (() => readonly string[] | undefined) | undefined
+  readonly cost?: ReadCost | undefined
+}
 
 /** Besides its own time, one read could wait this long for a replica, but the other reads of its page could not. Milliseconds. */
 const LONG_WAIT_MS = LATEST_WAIT_MS / 2

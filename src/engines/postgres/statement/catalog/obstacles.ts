@@ -4,7 +4,6 @@
  */
 import { HARMLESS, isPrimaryOnly } from '../text/builtins.js'
 import { isLocalFunction } from '../text/dependencies.js'
-import type { CatalogRow } from './catalog-query.js'
 
 export const UNLOGGED = 'is unlogged'
 export const FOREIGN = 'is a foreign table'
@@ -25,8 +24,16 @@ export const isAboutOneServer = (obstacle: string | undefined): boolean => ABOUT
 export const hasLocalRows = (obstacle: string | null): boolean =>
   obstacle === UNLOGGED || obstacle === SEQUENCE || obstacle === FOREIGN
 
+/** These members of a `CatalogRow` decide an object's own obstacle. */
+interface CatalogObject {
+  readonly kind: string
+  readonly schema: string
+  readonly name: string
+  readonly obstacle: string | null
+}
+
 /** The obstacle of the object itself, without the code that it runs. For built-in functions, our lists overrule the label. */
-export function ownObstacle({ kind, schema, name, obstacle }: CatalogRow): string | undefined {
+export function ownObstacle({ kind, schema, name, obstacle }: CatalogObject): string | undefined {
   if (kind !== 'function') return obstacle ?? undefined
 
   const isBuiltIn = schema === 'pg_catalog'
