@@ -16,9 +16,16 @@ import { withYardstick } from './yardstick.js'
 const FULL = { warmUp: 1_000, settle: 100, paced: 800, fullSpeed: 1_500 }
 const QUICK = { warmUp: 100, settle: 0, paced: 100, fullSpeed: 100 }
 const SEEDS = { warmUp: 1, settle: 2, paced: 3, fullSpeed: 4 }
+const WAIT_FOR_REPLICA = ["alter system set synchronous_standby_names = '*'", 'select pg_reload_conf()']
 
 interface LagStage extends Omit<Stage, 'sizes'> {
   readonly sizes: typeof FULL
+  readonly lagsMs: readonly number[]
+}
+
+interface LagOptions extends Options {
+  readonly lagsMs?: readonly number[] | undefined
+  readonly isSynchronous?: boolean | undefined
 }
 
 interface Variant extends DeploymentOptions {
@@ -26,8 +33,8 @@ interface Variant extends DeploymentOptions {
   readonly isGranted: boolean
 }
 
-export async function run(options: Options): Promise<Report> {
-  const { quick, only, progress, rounds = 1, rate = 40 } = options
+export async function run(options: LagOptions): Promise<Report> {
+  const { quick, only, progress, rounds = 1, rate = 40, lagsMs = LAGS_MS, isSynchronous = false } = options
   const { build, other } = installBuilds(options)
   const plain: Variant = { name: PLAIN_POOL, mode: PLAIN, build, isGranted: false }
   const variants: Variant[] = [true, false].map(isGranted => ({
@@ -46,19 +53,21 @@ export async function run(options: Options): Promise<Report> {
 
   progress('creating accounts and flags')
   return withServers(async servers => {
-    const stage = { servers, accounts: await prepare(servers, build), sizes: quick ? QUICK : FULL, rate }
+    const stage = { servers, accounts: await prepare(servers, build), sizes: quick ? QUICK : FULL, rate, lagsMs }
+    if (isSynchronous) for (const text of WAIT_FOR_REPLICA) await queryOnce(servers.primary.adminUrl, text)
+
     const samples: object[] = []
     for (const [index, variant] of order.entries()) {
       progress(`turn ${index + 1} of ${order.length}: ${variant.name}`)
       samples.push(...(await takeTurn(stage, variant)))
     }
-    const result = { machine: await machineOf(servers), unleash: UNLEASH_VERSION, sizes: stage.sizes, samples }
+    const result = { machine: await machineOf(servers), unleash: UNLEASH_VERSION, sizes: stage.sizes, isSynchronous, samples }
     return { result, table: lagTables('Unleash', samples) }
   })
 }
 
 async function takeTurn(stage: LagStage, variant: Variant): Promise<object[]> {
-  const { servers, sizes, rate } = stage
+  const { servers, sizes, rate, lagsMs } = stage
   await queryOnce(servers.primary.adminUrl, logGrant('app', variant.isGranted))
 
   return withFreshStart(stage, variant, async (deployment, mix) => {
@@ -66,7 +75,7 @@ async function takeTurn(stage: LagStage, variant: Variant): Promise<object[]> {
     await deployment.flush()
 
     const samples: object[] = []
-    for (const lagMs of variant.mode === PLAIN ? [undefined] : LAGS_MS) {
+    for (const lagMs of variant.mode === PLAIN ? [undefined] : lagsMs) {
       await servers.cluster.lag(REPLICA, lagMs ?? 0)
       await new Load(mix, sizes.settle, SEEDS.settle).atRate(rate)
       const paced = await measure(servers, deployment, () => new Load(mix, sizes.paced, SEEDS.paced).atRate(rate))
