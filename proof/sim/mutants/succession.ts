@@ -9,7 +9,7 @@ export const SUCCESSION_MUTANTS: readonly Mutant[] = [
   {
     name: 'old-primary-taken',
     breaks: 'an old primary becomes the primary again when it comes back',
-    edits: [{ file: FILE, find: 'outranks(claim, inUse, nodes) &&', replace: 'claim.timelineId < inUse.timelineId &&' }],
+    edits: [{ file: FILE, find: 'outranks(claim, inUse, witnesses) &&', replace: 'claim.timelineId < inUse.timelineId &&' }],
     focus: { faults: ['split'] },
   },
   {
