@@ -39,6 +39,12 @@ export const LEFT_STATE_MUTANTS: readonly SourceMutant[] = [
       '',
       ofCallers('a handler is refused if its state has ended with the connection of its client'),
     ],
+    [
+      'answered-request-loses-tenant-silently',
+      'if (!isFinal) this.lose(',
+      'if (false) this.lose(',
+      ofCallers('work after the response is refused if it lacks the tenant or the lock of its request, but may still unlock'),
+    ],
   ]),
   ...mutantsOf('src/engines/sql/state/callers.ts', [
     [

@@ -1,7 +1,11 @@
 /** State that a checkout has left and not used stays with its caller, and reaches nobody else. */
+import { AsyncLocalStorage } from 'node:async_hooks'
+import type { EventEmitter } from 'node:events'
+import type { ServerResponse } from 'node:http'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { CompiledQuery, Kysely, MysqlDialect, PostgresDialect, sql } from 'kysely'
-import { describe, expect, test } from 'vitest'
+import pg from 'pg'
+import { describe, expect, onTestFinished, test } from 'vitest'
 import { SCRIPT_SCHEMA } from '../../proof/parity/scripts.js'
 import { query } from '../../src/orm/attach/attachment.js'
 import { inCheckout, openOn, type Row, startRequests } from '../support/scripts.js'
@@ -18,6 +22,7 @@ const SQL = {
       'SET search_path = acme',
       "SELECT set_config('app.tenant', 'a', false)",
       'DO $$ BEGIN SET ROLE ann; END $$',
+      'DO $$ BEGIN INSERT INTO entries VALUES (1); SET ROLE ann; END $$',
     ],
     noChecks: ["set names 'utf8';\nset session_replication_role = 'replica';", "set session_replication_role = 'origin';"],
     checksAreOff: "SELECT (current_setting('session_replication_role') = 'replica')::int AS value",
@@ -30,7 +35,7 @@ const SQL = {
   mysql: {
     setTenant: (name: string) => `SET @tenant = '${name}'`,
     tenant: 'SELECT CAST(@tenant AS char) AS value',
-    ofTenants: ['USE acme', "SELECT 'a' INTO @tenant", 'SET ROLE NONE'],
+    ofTenants: ['USE acme', "SELECT 'a' INTO @tenant", 'SET ROLE NONE', "/*!40101 SET @tenant = 'a' */;"],
     noChecks: ['set foreign_key_checks = 0;', 'set foreign_key_checks = 1;'],
     checksAreOff: 'SELECT 1 - @@foreign_key_checks AS value',
     lock: "SELECT GET_LOCK('job', 0) AS value",
@@ -160,7 +165,46 @@ function testOtherWork(servers: Servers): void {
       for (const text of [servers.sql.setZone, 'BEGIN', 'RESET timezone', 'ROLLBACK']) await send(text)
       expect(await send(texts.zone)).toBe('20')
     })
+
+    test('query objects leave and continue state', async () => {
+      const { db, send } = open(servers)
+      const id = newId()
+      const submit = async (text: string) => {
+        const client = await db.pool.connect()
+        await new Promise(resolve => client.query(new pg.Query(text, [], () => resolve(client.release()))))
+      }
+
+      for (const text of ['BEGIN', `INSERT INTO notes VALUES (${id})`, 'ROLLBACK']) await submit(text)
+      expect(await hasNote(id)).toBe(false)
+      await submit("SELECT set_tenant('a')")
+      await expect(send(texts.tenant)).rejects.toMatchObject(REFUSAL)
+    })
+  } else {
+    test("a dump's executable comments leave state like other statements", async () => {
+      const { send, onPool } = open(servers)
+      await onPool('/*!40014 SET FOREIGN_KEY_CHECKS=0 */;')
+      expect(Number(await send(texts.checksAreOff))).toBe(1)
+
+      await expect(onPool("/*!40103 SET TIME_ZONE='+08:00' */;")).rejects.toMatchObject({ code: REFUSAL.code })
+      await send("/*!40103 SET TIME_ZONE='+08:00' */;")
+      expect(await send(texts.zone)).toBe('20')
+    })
   }
+
+  test("the listeners of a server's pool hear of each job that continues on a connection", async () => {
+    const own = servers.engine === 'postgres' ? new pg.Pool(servers.login()) : undefined
+    onTestFinished(() => own?.end())
+    const { db, send } = open(servers, { replicas: [], ...(own && { primary: own }) })
+    const tenant = new AsyncLocalStorage<string>()
+    await send('SELECT 1')
+    ;((own ?? db.pool) as EventEmitter).on('acquire', connection => {
+      if (tenant.getStore()) connection.query(texts.setTenant(tenant.getStore()!), () => {})
+    })
+
+    await tenant.run('a', () => send(texts.lock))
+    expect([await tenant.run('b', () => send(texts.tenant)), await locks()]).toEqual(['b', 1])
+    await send(texts.unlock)
+  })
 
   test.for([...texts.ofTenants, "SELECT set_tenant('a')", "CALL become('a')"])(
     'the statement after %s is refused',
@@ -247,6 +291,8 @@ function kyselyOn({ engine }: Servers, pool: unknown, hooks = {}): Kysely<unknow
   return new Kysely({ dialect: engine === 'postgres' ? new PostgresDialect(config) : new MysqlDialect(config) })
 }
 
+const answer = (response: ServerResponse) => new Promise(resolve => response.on('close', resolve).end())
+
 function testCallers(servers: Servers): void {
   const texts = SQL[servers.engine]
 
@@ -291,9 +337,40 @@ function testCallers(servers: Servers): void {
     const inRequest = await startRequests()
 
     await inRequest(async response => {
-      await send(texts.setTenant('a'))
+      await send(servers.sql.setZone)
       await new Promise(resolve => response.on('close', resolve).destroy())
-      await expect(send(texts.tenant)).rejects.toMatchObject(REFUSAL)
+      await expect(send(texts.zone)).rejects.toMatchObject(REFUSAL)
+    })
+  })
+
+  test('work after the response is refused if it lacks the tenant or the lock of its request, but may still unlock', async () => {
+    const inRequest = await startRequests()
+    const acrossResponse = (state: string, later: string) => {
+      const { send } = open(servers)
+      return inRequest(async response => {
+        await send(state)
+        await answer(response)
+        return send(later)
+      })
+    }
+
+    await expect(acrossResponse(texts.setTenant('a'), texts.tenant)).rejects.toMatchObject(REFUSAL)
+    await expect(acrossResponse(texts.lock, 'SELECT 1')).rejects.toMatchObject(REFUSAL)
+    await acrossResponse(texts.lock, texts.unlock)
+    await acrossResponse(servers.sql.setZone, 'SELECT 1')
+  })
+
+  test('a job that a handler starts with its response keeps its state', async () => {
+    const { db, send } = open(servers)
+    const inRequest = await startRequests()
+    const orm = kyselyOn(servers, db.pool)
+
+    await inRequest(async response => {
+      await orm.connection().execute(async connection => {
+        await answer(response)
+        await sql.raw(texts.noChecks[0]!).execute(connection)
+      })
+      expect(Number(await send(texts.checksAreOff))).toBe(1)
     })
   })
 
@@ -302,7 +379,7 @@ function testCallers(servers: Servers): void {
     const inRequest = await startRequests()
 
     await inRequest(async response => {
-      await new Promise(resolve => response.on('close', resolve).end())
+      await answer(response)
       await send(texts.setTenant('a'), texts.tenant)
       await send(texts.setTenant('b'))
       expect(await send(texts.tenant)).toBe(null)

@@ -1,13 +1,15 @@
 /** `pool.query()` and the adapters refuse a statement that only makes a setting, takes a lock or begins a transaction. */
 import knex from 'knex'
 import pg from 'pg'
+import { QueryTypes, Sequelize } from 'sequelize'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { Tidemark as Postgres } from '../../src/engines/postgres/index.js'
 import { query } from '../../src/orm/attach/attachment.js'
 import { attach } from '../../src/orm/knex/index.js'
+import { attach as attachSequelize } from '../../src/orm/sequelize/index.js'
 import { openOn } from '../support/scripts.js'
 import { ADAPTERS } from './adapters.js'
-import { describeEachEngine, type Servers } from './servers.js'
+import { describeEachEngine, REPLICA, type Servers } from './servers.js'
 
 const REFUSAL = { code: 'TIDEMARK_CONFIGURATION', message: expect.stringContaining('one checked-out connection') }
 
@@ -130,6 +132,18 @@ function testLoneStatements(servers: Servers): void {
   })
 
   describe('in Knex', () => testKnex(servers))
+
+  test('that changes nothing is accepted by the write pool of an ORM that has a read pool', async () => {
+    const serverOf = (node: string) => ({ ...servers.login(node), username: servers.login(node).user })
+    const replication = { write: serverOf('primary'), read: [serverOf(REPLICA)] }
+    const orm = new Sequelize({ dialect: engine, logging: false, replication })
+    onTestFinished(() => orm.close())
+    await attachSequelize(orm, servers.options({ keepRouting: true, replicas: undefined, guarantee: undefined } as never))
+
+    await orm.query(CHANGES_NOTHING[engine])
+    await expect(orm.query(servers.sql.setZone)).rejects.toMatchObject(REFUSAL)
+    await expect(orm.query(CHANGES_NOTHING[engine], { type: QueryTypes.SELECT })).rejects.toMatchObject(REFUSAL)
+  })
 
   test.for(Object.entries(pathsOf(servers)))("through %s, a script's own state lasts until it is undone", async ([, open]) => {
     const send = await open({ warn() {} })

@@ -22,7 +22,7 @@ export class AttachedRunner {
   /** When the runner's reads stay on the primary. Set it before the runner connects. */
   onPrimary: 'always' | 'outside-transactions' | undefined
   /** Set if `dataSource.query()` has made the runner for one text, and so releases it right after that text. */
-  lone: { readonly text: unknown; readonly attachment: Attachment } | undefined
+  lone: { readonly text: unknown; readonly attachment: Attachment; readonly mayRead: boolean } | undefined
   readonly #runner: QueryRunner
   #hasConnected = false
   #running = 0
@@ -52,7 +52,7 @@ export class AttachedRunner {
   #send(text: unknown, query: () => Promise<unknown>): Promise<unknown> {
     const { lone } = this
     const isLone = typeof text === 'string' && lone?.text === text && !this.#runner.isTransactionActive
-    return isLone ? lone.attachment.sendLone(text, query) : query()
+    return isLone ? lone.attachment.sendLone(text, query, lone.mayRead) : query()
   }
 
   async #count(started: Promise<unknown>): Promise<unknown> {

@@ -43,7 +43,8 @@ export function stateSyntax(
 ): StateSyntax<MysqlTypes> {
   return {
     isTransactional: false,
-    skipped: /(?:--\s|#).*|\/\*[\s\S]*?(?:\*\/|$)|'[^'\\]*(?:\\[\s\S][^'\\]*)*'|"[^"\\]*(?:\\[\s\S][^"\\]*)*"/g,
+    // Of an executable comment, only the marks are skipped.
+    skipped: /(?:--\s|#).*|\/\*m?!\d*|\*\/|\/\*[\s\S]*?(?:\*\/|$)|'[^'\\]*(?:\\[\s\S][^'\\]*)*'|"[^"\\]*(?:\\[\s\S][^"\\]*)*"/g,
     changesBy,
     variablesIn: statement => (statement.match(/@[\w$.]+/g) ?? []).map(name => `tenant:${name}`),
     callsRoutine(text, { statement }, isAnywhere) {

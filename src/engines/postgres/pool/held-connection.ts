@@ -89,6 +89,16 @@ export class HeldConnection extends SqlHeldConnection<PostgresTypes, KeptLease> 
     if (this.target.pool.options.allowExitOnIdle) (this.lease.connection as { ref?(): void }).ref?.()
   }
 
+  /** The application hears these events only from a pool of its own. Tidemark's pools emit them for each client. */
+  announceNextUser(): void {
+    const { owned, pool } = this.target
+    const { connection } = this.lease
+    if (owned || separatePoolOf(connection) !== undefined) return
+
+    pool.emit('release', undefined, connection)
+    pool.emit('acquire', connection)
+  }
+
   /** Whether a cursor needs a transaction: to stay on one server behind a pooler, or to get the client's settings. */
   get enclosesCursors(): boolean {
     return this.lease.pooler !== undefined || (this.#settings !== undefined && !this.onPrimary)

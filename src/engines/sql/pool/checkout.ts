@@ -386,13 +386,17 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
     try {
       const continuing = this.#continue()
       if (continuing !== undefined) await continuing
-      if (!this.own.isSettled) this.own.noteUse(this.own.before(text, undefined, this.inTransaction)?.makes)
+      const change = this.own.isSettled ? undefined : this.own.before(text, undefined, this.inTransaction)
 
       const options = withSide(this.#options, scope, this.#optionsFor(scope, text, own))
       const ready = this.#whenReady(scope, text, options)
       if (ready !== undefined) await ready
       this.#refuseWrite(this.statements.classify(text), text)
-      return await runStream(this, { scope, text, options }, work)
+      const error = await runStream(this, { scope, text, options }, work)
+
+      if (change === undefined || text === undefined || error !== undefined) this.own.noteUse(change?.makes)
+      else await this.own.after({ text, values: undefined }, change, undefined, this.heldConnection?.lease)
+      return error
     } catch (error) {
       return await this.#fail(text ?? '', NO_OPTIONS, error)
     }
@@ -431,8 +435,11 @@ export abstract class SqlCheckout<T extends SqlTypes, C extends SqlHeldConnectio
   /** Takes over the connection with the state that the caller has left. Returns whether there is one. */
   protected continueOnConnection(): boolean {
     const connection = this.own.takeConnection() as C | undefined
-    if (connection !== undefined) void this.#keep(connection, new Pinned(this, connection))
-    return connection !== undefined
+    if (connection === undefined) return false
+
+    connection.announceNextUser()
+    void this.#keep(connection, new Pinned(this, connection))
+    return true
   }
 
   /** Takes over all state that the caller has left. Returns a promise if statements must make a part of it again. */

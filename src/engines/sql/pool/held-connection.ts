@@ -103,6 +103,9 @@ export abstract class SqlHeldConnection<T extends SqlTypes, K extends Kept<T> = 
   /** Ends {@link rest}. */
   abstract wake(): void
 
+  /** Emits `release` and `acquire` when the connection passes to the next checkout, because a listener may set that one's tenant. */
+  abstract announceNextUser(): void
+
   get lease(): T['lease'] {
     return this.transaction.lease
   }

@@ -21,6 +21,10 @@ export interface Caller {
   readonly continues: 'all' | 'except-tenant' | 'nothing'
 }
 
+/** The same caller, as it would be found now that its request may have ended. */
+export const asOfNow = (caller: Caller): Caller =>
+  caller.request?.end === undefined ? caller : { ...caller, request: undefined, continues: 'except-tenant' }
+
 export class Callers {
   /** Whether the present context is that of `db.background.run()`, which belongs to no request. */
   isInBackground = (): boolean => false

@@ -11,7 +11,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { ConfigurationError } from '../../../core/support/errors.js'
 import type { SqlTypes } from '../statement/sql-types.js'
-import type { Caller } from './callers.js'
+import { asOfNow, type Caller } from './callers.js'
 import type { Left, LeftConnection, Loss, Repeated } from './left-states.js'
 import { COLLATION, endsWithTransaction, hasHistory, includes, isOfTenant, LOCK, NEXT_TRANSACTION, TRANSACTION } from './names.js'
 import { lockCountOf, type StateChange, type StateHost, stateChangeOf } from './state-change.js'
@@ -35,7 +35,7 @@ export interface Released {
 
 export class CheckoutState<T extends SqlTypes> {
   readonly #statements: StateHost<T>
-  readonly #caller: Caller | undefined
+  #caller: Caller | undefined
   readonly #earlier: Left | undefined
   /** What the checkout has not taken over yet from the earlier one. */
   #pending: 'all' | 'repeated' | undefined
@@ -108,8 +108,10 @@ export class CheckoutState<T extends SqlTypes> {
     return locks.length > 0 && makes.length === 0
   }
 
-  /** Call it when the statement has succeeded. Returns a promise if its routines must be looked up first. */
-  after(sent: Repeated, change: StateChange, result: T['result'], lease: T['lease'] | undefined): Promise<void> | undefined {
+  /** Call it when the statement has succeeded. Returns a promise if its routines must be looked up first. A stream has no `result`. */
+  after(sent: Repeated, change: StateChange, result: T['result'] | undefined, lease?: T['lease']): Promise<void> | undefined {
+    // A handler may answer and start a job at once. That job's state did not exist when the request ended.
+    if (this.#names === undefined) this.#caller &&= asOfNow(this.#caller)
     if (change.unknown.length === 0 || lease === undefined) return void this.#apply(sent, change, result)
 
     const lookingUp = this.#statements.stateReader.lookUp(sent.text, lease)
@@ -168,7 +170,7 @@ export class CheckoutState<T extends SqlTypes> {
     }
 
     const isFinal = loss.values().some(mayBeRemade => !mayBeRemade)
-    if (change.rollsBack || (change.isOnly && !isFinal)) return
+    if (change.rollsBack || (change.isOnly && !change.writes && !isFinal)) return
 
     const lacks = loss.keys().some(name => !this.#names?.has(name) && !change.makes.includes(name))
     const isExpected = this.#caller?.continues !== 'all' && this.#statements.left.isTenantSetup(loss.keys())
@@ -183,13 +185,13 @@ export class CheckoutState<T extends SqlTypes> {
     return error
   }
 
-  #apply(sent: Repeated, change: StateChange, result: T['result']): void {
+  #apply(sent: Repeated, change: StateChange, result: T['result'] | undefined): void {
     this.#names ??= new Map()
     const names = this.#names
     const heldLocks = names.get(LOCK) ?? 0
     for (const name of names.keys()) if (change.ends.some(end => end !== LOCK && includes(end, name))) names.delete(name)
 
-    const rows = () => this.#statements.rowsOf(result)
+    const rows = () => (result === undefined ? [] : this.#statements.rowsOf(result))
     const taken = lockCountOf(change.makes, rows)
     const locks = (names.has(LOCK) ? heldLocks : 0) + taken - lockCountOf(change.ends, rows)
     const makes = change.makes.filter(name => name !== LOCK || taken > 0)
@@ -245,8 +247,10 @@ export class CheckoutState<T extends SqlTypes> {
 
     const groups = Map.groupBy(names.keys(), name => own.includes(name) && !earlier?.names.has(name))
     for (const [isNew, group] of groups) {
-      if (left.isTenantSetup(group) && (isNew || !group.some(hasHistory))) left.logUnused()
-      else left.lose(caller, group, isNew)
+      const isExpected = left.isTenantSetup(group) && (isNew || !group.some(hasHistory))
+      // A setting at startup may be followed only by requests, which are never refused for it.
+      if (isExpected || isNew) left.logUnused()
+      if (!isExpected) left.lose(caller, group, isNew)
     }
 
     if (earlier === undefined || locks === undefined) return undefined

@@ -15,7 +15,7 @@ import type { OperatorLog } from '../../../core/events/operator-log.js'
 import type { Clock, Timer } from '../../../core/support/clock.js'
 import { RecentMap } from '../../../core/support/recent-map.js'
 import { type Caller, Callers } from './callers.js'
-import { COLLATION, hasHistory, isOfTenant, TRANSACTION } from './names.js'
+import { COLLATION, hasHistory, isForScript, isOfTenant, TRANSACTION } from './names.js'
 
 /** A script's next statement comes at once, so this pause lets it continue even while others wait. */
 const GRACE_MS = 10
@@ -137,11 +137,11 @@ export class LeftStates {
     this.#sweepIn(GRACE_MS)
   }
 
-  /** Refuses the caller's next statement, unless it makes this state itself. `isNew`: no other checkout has had the state. */
-  lose(caller: Caller, names: Iterable<string>, isNew = false): void {
+  /** Refuses the caller's next statement, unless it makes this state itself. `mayBeRemade`: also a lock or a table. */
+  lose(caller: Caller, names: Iterable<string>, mayBeRemade = false): void {
     const earlier = this.lossOf(caller)
     const loss: Loss = new Map(earlier)
-    for (const name of names) loss.set(name, loss.get(name) !== false && (isNew || !hasHistory(name)))
+    for (const name of names) loss.set(name, loss.get(name) !== false && (mayBeRemade || !hasHistory(name)))
     loss.delete(COLLATION)
 
     const replaced = this.#byCaller.get(caller.key)?.find(entry => earlier !== undefined && entry.loss === earlier)
@@ -195,10 +195,18 @@ export class LeftStates {
     this.#drop(entry, entry.left?.names.has(TRANSACTION) === true)
   }
 
-  /** A handler goes on after its client has disconnected, and may still commit after its response. */
+  /**
+   * A handler goes on after its client has disconnected, and may still write or commit after its response. It often unlocks only
+   * then, which is accepted, and so is work without an ordinary setting such as a timeout.
+   */
   #endWithRequest(entry: Entry): void {
     const { caller, left } = entry
-    if (left !== undefined) this.#drop(entry, caller.request?.end !== 'answered' || left.names.has(TRANSACTION))
+    if (left === undefined) return
+
+    const isFinal = caller.request?.end !== 'answered' || left.names.has(TRANSACTION)
+    this.#drop(entry, isFinal)
+    const guardsRows = (name: string) => isOfTenant(name) || hasHistory(name) || isForScript(name)
+    if (!isFinal) this.lose(caller, left.names.keys().filter(guardsRows), true)
   }
 
   #add(entry: Entry): void {

@@ -27,6 +27,7 @@ test.for([
   ],
   ['mysql', 'SELECT 1, 2 INTO @a, @b', ['tenant:@a', 'tenant:@b'], []],
   ['mysql', "UPDATE t SET a = 'it\\'s; set @a = 1'", [], []],
+  ['mysql', '/*!40014 SET @old=@@UNIQUE_CHECKS, UNIQUE_CHECKS=0 */;', ['tenant:@old', 'check:unique_checks'], []],
   ['mysql', 'SET FOREIGN_KEY_CHECKS=1', [], ['check:foreign_key_checks']],
 ] as const)('%s: %s', ([engine, text, makes, ends]) => {
   expect(readerOf(engine).changesBy(text)).toEqual({ makes, ends })
@@ -37,6 +38,8 @@ test.for([
   ['postgres', true, "BEGIN EXECUTE format('SET search_path TO %I', name); END"],
   ['postgres', true, 'SELECT pg_try_advisory_lock(id)'],
   ['postgres', true, 'BEGIN CREATE TEMP TABLE scratch (n int); END'],
+  ['postgres', true, "BEGIN INSERT INTO logins VALUES (name); PERFORM set_config('app.tenant', name, false); END"],
+  ['postgres', false, "BEGIN PERFORM set_config('app.actor', name, false); UPDATE t SET n = 1; END"],
   ['postgres', false, "SELECT set_config('app.tenant', name, true)"],
   ['postgres', false, 'BEGIN SET search_path = a; RETURN QUERY SELECT * FROM t; END'],
   ['postgres', false, 'BEGIN SET ROLE ann; CREATE SCHEMA a; END'],
@@ -45,8 +48,15 @@ test.for([
   ['mysql', true, 'RETURN @tenant := name'],
   ['mysql', false, 'BEGIN DECLARE n int; SET n = 1; RETURN n; END'],
   ['mysql', false, 'BEGIN SELECT count(*) INTO @n FROM t; RETURN @n; END'],
+  ['mysql', false, 'BEGIN SET @rank = 0; SELECT @rank := @rank + 1, name FROM t; END'],
+  ['mysql', true, 'BEGIN INSERT INTO runs VALUES (1); RETURN GET_LOCK(name, 0); END'],
   ['mysql', false, 'BEGIN DELETE FROM t; SET @deleted = ROW_COUNT(); END'],
 ] as const)('%s: that a routine only leaves state is %s for %s', async ([engine, isOnly, body]) => {
   const reader = readerOf(engine, { outer: 'SELECT inner(1)', inner: body })
   expect(await reader.lookUp('SELECT outer(1)', undefined as never)).toMatchObject({ isOnly, unknown: [] })
+})
+
+test('a DO block that defines a routine does not leave that routine’s state', () => {
+  const text = 'DO $$ BEGIN CREATE FUNCTION f() RETURNS void AS $f$ BEGIN NULL; SET ROLE ann; END $f$ LANGUAGE plpgsql; END $$'
+  expect(readerOf('postgres').changesByCalls(text).isOnly).toBe(false)
 })

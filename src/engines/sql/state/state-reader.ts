@@ -6,7 +6,8 @@
  * release, like the state of a trigger.
  *
  * Most routines that make a setting or a temporary table use it themselves, and their callers expect nothing. So a routine counts as
- * *only* leaving state if it writes no rows, and neither runs a query nor reads its variable after it has made that state.
+ * *only* leaving state if it neither runs a query, nor writes, nor reads its variable after it has made that state. The variables of a
+ * routine that writes never count, because they usually hold its intermediate results.
  */
 import type { Clock } from '../../../core/support/clock.js'
 import { RecentMap } from '../../../core/support/recent-map.js'
@@ -43,6 +44,8 @@ export interface CallChanges extends Changes {
   readonly isOnly: boolean
   /** The routines that have not been looked up, or not recently. */
   readonly unknown: readonly string[]
+  /** Whether it writes before it leaves that state, and so needs all earlier state. Default false. */
+  readonly writes?: boolean
 }
 
 interface Step {
@@ -71,6 +74,10 @@ const CALL = /(?:"([^"]+)"|`([^`]+)`|\b(\w+))\s*\(|\bcall\s+(?:\w+\.)?(\w+)/g
 const QUERIES = /\b(?:select|from|execute)\b/
 const WRITES =
   /\b(?:insert|(?<!for )update|delete|merge|replace\s+into|truncate|alter|grant|revoke|refresh|analyze|copy|create\s+(?!or\b|temp|global|local)\w+)\b/
+/** The body of a new routine does not run. */
+const DEFINES_ROUTINE = /\bcreate\s+(?:or\s+replace\s+)?(?:function|procedure)\b/i
+/** With a table, `@row := @row + 1` numbers the statement's own rows. */
+const NUMBERS_ROWS = /(@[\w$.]+)\s*:=.*?\1\b.*\bfrom\b/s
 const CREATES =
   /\b(?:create\s+(?:or\s+replace\s+)?(?:global\s+|local\s+)?temp(?:orary)?\s+\w+|into\s+temp(?:orary)?(?:\s+table)?)\s+(?:if\s+not\s+exists\s+)?([^\s(]+)/
 const DROPS = /\bdrop\s+(?:temporary\s+)?(?:table|view|sequence)\s+(?:if\s+exists\s+)?([^\s,]+(?:\s*,\s*[^\s,]+)*)/
@@ -97,12 +104,13 @@ export class StateReader<T extends SqlTypes> {
     const { makes, ends, unused, writes } = this.#summaryOf(this.#stepsOf(text, true), [], unknown)
     // The patterns cannot tell whether a dropped table is a temporary one.
     const onlyEnds = makes.length === 0 && ends.length > 0 && !ends.some(name => name.startsWith('temporary:'))
-    const lasting = unused.filter(name => makes.includes(name) && !endsWithTransaction(name))
+    const isForCaller = (name: string) => !endsWithTransaction(name) && !(writes && name.startsWith('tenant:@'))
     return {
       makes,
       ends,
-      isOnly: !writes && (lasting.length > 0 || onlyEnds),
+      isOnly: (unused.some(isForCaller) || (onlyEnds && !writes)) && !DEFINES_ROUTINE.test(text),
       unknown: [...unknown],
+      writes,
     }
   }
 
@@ -142,7 +150,9 @@ export class StateReader<T extends SqlTypes> {
     return statements.map(statement => {
       const calls = isInRoutine ? [...statement.matchAll(CALL)].flatMap(([, ...names]) => names.filter(Boolean)) : []
       const changes = inSequence(this.syntax.changesBy(statement.trim(), isInRoutine), temporaryChangesBy(statement))
-      const reads = this.syntax.variablesIn?.(statement).filter(name => !changes.makes.includes(name)) ?? []
+      const variables = this.syntax.variablesIn?.(statement) ?? []
+      const numbersRows = isInRoutine && variables.length > 1 && NUMBERS_ROWS.test(statement)
+      const reads = variables.filter(name => numbersRows || !changes.makes.includes(name))
       return { changes, calls, reads, queries: QUERIES.test(statement), writes: WRITES.test(statement) }
     })
   }
@@ -155,15 +165,17 @@ export class StateReader<T extends SqlTypes> {
 
     for (const step of steps) {
       const called = step.calls.flatMap(name => this.#summariesOf(name, callers, unknown))
-      const parts = [...called, { ...step, ...step.changes, unused: step.changes.makes }]
+      const unused = step.changes.makes.filter(name => !step.writes && !step.reads.includes(name))
+      const parts = [...called, { ...step, ...step.changes, unused }]
       const makesNothing = parts.every(part => part.unused.length === 0)
       const isQuery = makesNothing && parts.some(part => part.queries)
+      const isWrite = parts.some(part => part.writes)
 
-      for (const name of changes.makes) if (isQuery || step.reads.includes(name)) used.add(name)
+      for (const name of changes.makes) if (isQuery || isWrite || step.reads.includes(name)) used.add(name)
       for (const part of parts) for (const name of part.makes) if (!part.unused.includes(name)) used.add(name)
       changes = parts.reduce(inSequence, changes)
       queries ||= isQuery
-      writes ||= parts.some(part => part.writes)
+      writes ||= isWrite
     }
 
     return { ...changes, unused: changes.makes.filter(name => !used.has(name)), queries, writes }
