@@ -50,6 +50,8 @@ test.for([
   ['mysql', false, 'BEGIN SELECT count(*) INTO @n FROM t; RETURN @n; END'],
   ['mysql', false, 'BEGIN SET @rank = 0; SELECT @rank := @rank + 1, name FROM t; END'],
   ['mysql', true, 'BEGIN INSERT INTO runs VALUES (1); RETURN GET_LOCK(name, 0); END'],
+  ['mysql', false, 'BEGIN SET @last = 0; SELECT n - @last, @last := n FROM t; END'],
+  ['mysql', true, 'SELECT @tenant := id FROM tenants WHERE name = given'],
   ['mysql', false, 'BEGIN DELETE FROM t; SET @deleted = ROW_COUNT(); END'],
 ] as const)('%s: that a routine only leaves state is %s for %s', async ([engine, isOnly, body]) => {
   const reader = readerOf(engine, { outer: 'SELECT inner(1)', inner: body })

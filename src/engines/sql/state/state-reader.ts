@@ -76,8 +76,8 @@ const WRITES =
   /\b(?:insert|(?<!for )update|delete|merge|replace\s+into|truncate|alter|grant|revoke|refresh|analyze|copy|create\s+(?!or\b|temp|global|local)\w+)\b/
 /** The body of a new routine does not run. */
 const DEFINES_ROUTINE = /\bcreate\s+(?:or\s+replace\s+)?(?:function|procedure)\b/i
-/** With a table, `@row := @row + 1` numbers the statement's own rows. */
-const NUMBERS_ROWS = /(@[\w$.]+)\s*:=.*?\1\b.*\bfrom\b/s
+/** If such a statement also reads the variable, it carries a value from row to row, as `@row := @row + 1` does. */
+const ASSIGNS_PER_ROW = /:=.*\bfrom\b/s
 const CREATES =
   /\b(?:create\s+(?:or\s+replace\s+)?(?:global\s+|local\s+)?temp(?:orary)?\s+\w+|into\s+temp(?:orary)?(?:\s+table)?)\s+(?:if\s+not\s+exists\s+)?([^\s(]+)/
 const DROPS = /\bdrop\s+(?:temporary\s+)?(?:table|view|sequence)\s+(?:if\s+exists\s+)?([^\s,]+(?:\s*,\s*[^\s,]+)*)/
@@ -151,8 +151,8 @@ export class StateReader<T extends SqlTypes> {
       const calls = isInRoutine ? [...statement.matchAll(CALL)].flatMap(([, ...names]) => names.filter(Boolean)) : []
       const changes = inSequence(this.syntax.changesBy(statement.trim(), isInRoutine), temporaryChangesBy(statement))
       const variables = this.syntax.variablesIn?.(statement) ?? []
-      const numbersRows = isInRoutine && variables.length > 1 && NUMBERS_ROWS.test(statement)
-      const reads = variables.filter(name => numbersRows || !changes.makes.includes(name))
+      const carries = isInRoutine && new Set(variables).size < variables.length && ASSIGNS_PER_ROW.test(statement)
+      const reads = variables.filter(name => carries || !changes.makes.includes(name))
       return { changes, calls, reads, queries: QUERIES.test(statement), writes: WRITES.test(statement) }
     })
   }
