@@ -40,6 +40,20 @@ export const PRESSURE_MUTANTS: readonly SourceMutant[] = [
       full("the wait of a burst counts towards the user's connection timeout"),
     ],
   ]),
+  ...mutantsOf('src/core/read/reads.ts', [
+    [
+      'eventual-waits-in-backlog',
+      'share ?? needs.guarantee',
+      "share ?? 'all'",
+      full('a read that any replica may serve does not wait for a burst on the primary'),
+    ],
+    [
+      'each-reader-has-a-line',
+      'isReadPool(share) ? READ_POOL : ',
+      '',
+      full("an ORM's readers share one line, although each read names its own pool"),
+    ],
+  ]),
   ...mutantsOf('src/core/read/request-order.ts', [
     [
       'jobs-never-return',

@@ -1,5 +1,6 @@
 /** Reads without tokens while the primary's pool is full. All times are virtual. */
 import { expect, test } from 'vitest'
+import { sendRead } from '../../proof/simulated/statements.js'
 import { MAX_BEGUN } from '../../src/core/fairness/read-backlog.js'
 import { latestWorld } from './latest-world.js'
 
@@ -63,6 +64,34 @@ test('only a part of a burst begins at once, in order, and another caller does n
 
   await during(() => Promise.all(burst))
   expect(answered.filter((index, place) => Math.abs(index - place) > 20)).toEqual([])
+})
+
+test('a read that any replica may serve does not wait for a burst on the primary', async () => {
+  const { cluster, db, during, pass, simulation } = await stuckWorld()
+  cluster.server('a').readDelayMs = 1_000
+  const burst = Promise.all(Array.from({ length: 3 * MAX_BEGUN }, () => db.readLatest(['k'])))
+  await pass(5)
+
+  const startedAt = simulation.now()
+  await during(() => db.eventual.read(['k']))
+  expect(simulation.now() - startedAt).toBeLessThan(100)
+
+  cluster.server('a').readDelayMs = 0
+  await during(() => burst)
+})
+
+test("an ORM's readers share one line, although each read names its own pool", async () => {
+  const { db, during, pass } = await stuckWorld()
+  const { executor } = db.core
+  const read = () =>
+    executor.read('latest', { share: { isReadOnly: true } }, (lease, node, form) =>
+      sendRead({ lease, target: executor.targetOf(node) }, ['k'], form),
+    )
+  const burst = Promise.all(Array.from({ length: 3 * MAX_BEGUN }, read))
+  await pass(0)
+
+  expect(executor.backlogCount).toBeGreaterThan(0)
+  await during(() => burst)
 })
 
 test("the wait of a burst counts towards the user's connection timeout", async () => {

@@ -4,6 +4,8 @@ import type { EngineNode, Lease } from '../execution/engine.js'
 import { needsOf } from '../execution/execution-context.js'
 import { FailoverRetry } from '../execution/failover-retry.js'
 import type { RequestGate } from '../execution/request-gate.js'
+import type { Caller } from '../fairness/fair-queue.js'
+import { isReadPool, READ_POOL } from '../fairness/pool-shares.js'
 import { ReadBacklog } from '../fairness/read-backlog.js'
 import type { Node } from '../node/node.js'
 import type { Fence } from '../routing/fence.js'
@@ -114,7 +116,7 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
     const { session, isTransaction, options } = read
     if (isTransaction || options.isStream) return this.#runByNeeds(read)
 
-    return this.backlog.run(session?.caller ?? options.share ?? this, options.signal, backlogMs => {
+    return this.backlog.run(session?.caller ?? lineOf(read), options.signal, backlogMs => {
       read.backlogMs = backlogMs
       return this.#runByNeeds(read)
     })
@@ -160,4 +162,9 @@ export class Reads<L extends Lease, N extends EngineNode<L>> {
     read.session!.warn(WITHOUT_PRIMARY)
     return result
   }
+}
+
+/** Reads without a session share a line in the backlog only if they wait for the same connections. */
+function lineOf({ options: { share }, needs }: WantedRead): Caller {
+  return isReadPool(share) ? READ_POOL : (share ?? needs.guarantee)
 }
