@@ -230,9 +230,10 @@ test('a promoted server gets no writes while a standby streams from the unreacha
   for (const db of processes) await expect.poll(() => writerOf(db)).toBe('replica-1')
 })
 
-test('replicas serve reads, and a failover is followed, although the list of WAL senders is revoked', async () => {
+test('replicas serve reads, and a failover is followed, although the lists of WAL senders and subscriptions are revoked', async () => {
   await start(1)
   await cluster.query('primary', 'REVOKE EXECUTE ON FUNCTION pg_stat_get_wal_senders() FROM PUBLIC')
+  await cluster.query('primary', 'REVOKE ALL ON pg_subscription FROM PUBLIC')
   await cluster.caughtUp()
   const db = await openAs('app', { guarantee: 'latest' })
   const servedBy = () => db.pool.query('SELECT FROM notes').then(() => db.stats().reads.byRung)
