@@ -3,7 +3,9 @@ import { mutantsOf, type SourceMutant } from './mutant.js'
 
 const ofSystems = (name: string) => ['src/core/failover/system-check.test.ts', `without a configured primary ${name}`] as const
 const ofLosses = (name: string) => ['test/core/failover-losses.test.ts', `with LSNs ${name}`] as const
-const onMariadb = (file: string, name: string) => [`test/mysql/${file}.long.test.ts`, name] as const
+const ofChoice = (name: string) => ['src/core/failover/choose-primary.test.ts', name] as const
+const onMariadb = (file: string, suite: string, name: string) =>
+  [`test/mysql/${file}.long.test.ts`, `${suite}, on MariaDB ${name}`] as const
 
 export const PRIMARY_MUTANTS: readonly SourceMutant[] = [
   ...mutantsOf('src/core/failover/likely-system.ts', [
@@ -11,16 +13,23 @@ export const PRIMARY_MUTANTS: readonly SourceMutant[] = [
       'lone-subscriber-used',
       'awaited !== undefined && winner.isSubscriber',
       'false',
-      ofSystems('a logical replica gets nothing until'),
+      ofSystems(
+        'a logical replica gets nothing until the primary answers, also after a poll that does not tell of subscriptions',
+      ),
     ],
-    ['wrong-system-stays', 'givesWay ? winner.system : inUse', 'inUse', ofSystems('the server in use gives way')],
+    [
+      'wrong-system-stays',
+      'givesWay ? winner.system : inUse',
+      'inUse',
+      ofSystems('the server in use gives way to a primary with a standby, but not to a lone server'),
+    ],
   ]),
   ...mutantsOf('src/core/failover/followers.ts', [
     [
       'backup-is-a-standby',
       'return !hasReconnected && olderSenders >= (wasWatched ? 1 : followers.length)',
       'return false',
-      ['src/core/failover/choose-primary.test.ts', 'a backup has connected as well'],
+      ofChoice('start: refuse split-brain (a backup has connected as well)'),
     ],
   ]),
   ...mutantsOf('src/core/failover/choose-primary.ts', [
@@ -28,7 +37,7 @@ export const PRIMARY_MUTANTS: readonly SourceMutant[] = [
       'cascade-breaks-tie',
       'outranks(claim, inUse, witnesses)',
       'outranks(claim, inUse, nodes)',
-      ['src/core/failover/choose-primary.test.ts', 'has inherited its decision'],
+      ofChoice('incumbent: use a (a stray with a cascading standby has inherited its decision)'),
     ],
   ]),
   ...mutantsOf('src/core/failover/gtid-claims.ts', [
@@ -36,7 +45,11 @@ export const PRIMARY_MUTANTS: readonly SourceMutant[] = [
       'crashed-primary-goes-on',
       'configured.seen.hasCommittedSinceStart === true && ',
       '',
-      onMariadb('unwatched-promotion', 'on MariaDB a detached replica without a write'),
+      onMariadb(
+        'unwatched-promotion',
+        'a promotion that a process has not watched',
+        'a detached replica without a write is no rival of a primary that goes on, but is one of a primary that has crashed',
+      ),
     ],
   ]),
   ...mutantsOf('src/engines/mysql/connections/server-start.ts', [
@@ -44,16 +57,37 @@ export const PRIMARY_MUTANTS: readonly SourceMutant[] = [
       'carry-is-a-restart',
       'life: exactLife(answer)',
       'life: answer.life',
-      onMariadb('same-address', 'on MariaDB 16 million calls'),
+      onMariadb(
+        'same-address',
+        'behind one address',
+        '16 million calls of UUID_SHORT() are no restart, for a running process or a new one',
+      ),
     ],
   ]),
   ...mutantsOf('src/core/database/failover-losses.ts', [
-    ['fork-point-not-awaited', 'await this.#detector.pendingHistory', '', ofLosses('commits that a poll has seen')],
+    [
+      'fork-point-not-awaited',
+      'await this.#detector.pendingHistory',
+      '',
+      ofLosses('commits that a poll has seen are reported once, with a span that is tight around them'),
+    ],
     [
       'own-commit-forgotten',
       ' || hasCommitted',
       '',
-      ['test/engines/default-failover.long.test.ts', 'on PostgreSQL the log says that it cannot verify a transaction'],
+      [
+        'test/engines/default-failover.long.test.ts',
+        'on PostgreSQL the log says that it cannot verify a transaction after the last poll',
+      ],
+    ],
+    [
+      'loss-not-logged',
+      "verdict !== 'unseen' || hasCommitted",
+      'false',
+      [
+        'test/engines/default-failover.long.test.ts',
+        "the proxy's log reports the lost commit of a client, whether or not a poll has seen it",
+      ],
     ],
   ]),
 ]

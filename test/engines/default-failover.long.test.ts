@@ -4,6 +4,7 @@ import { type Cluster, startCluster, startMysqlCluster } from '../../src/testing
 import { engineOf } from '../../src/verify/engines/index.js'
 import { promisePool } from '../../src/verify/engines/tool-engine.js'
 import { listen } from '../core/fixtures.js'
+import { clientOf, proxyOf } from '../proxy/fixtures.js'
 import { until } from '../support/database.js'
 import { describeEachFlavor } from '../support/mysql-flavors.js'
 import { PATIENCE_MS } from '../support/patience.js'
@@ -55,6 +56,7 @@ function testFailovers(startServers: () => Promise<Cluster>, command: string): v
 
   test.each(['a statement', 'a transaction'])('the log says that it cannot verify %s after the last poll', async how => {
     const { cluster, lines, pool } = await start(600_000)
+    const losses = listen('tidemark:failover-loss')
     await cluster.pauseReceiver('replica-1')
     const client = await (pool.connect ?? pool.getConnection).call(pool)
     if (how === 'a statement') await pool.query(WRITE)
@@ -64,7 +66,8 @@ function testFailovers(startServers: () => Promise<Cluster>, command: string): v
     await cluster.kill('primary')
     await cluster.promote('replica-1')
     await until(() => pool.query(WRITE).then(Boolean, () => false), 'the new primary takes writes')
-    await expect.poll(() => lines.filter(line => line.includes('lost'))).toHaveLength(1)
+    await until(() => losses.length > 0, 'the failover is reported')
+    expect(lines.filter(line => line.includes('lost'))).toHaveLength(1)
   })
 
   test('once the primary stops beside a stray, the errors name both, and the command that ends the refusal', async () => {
@@ -86,3 +89,22 @@ describe('on PostgreSQL', () =>
 describeEachFlavor('with GTIDs', flavor =>
   testFailovers(() => startMysqlCluster({ flavor, replicas: 1 }), "call db.usePrimary('replica-1')"),
 )
+
+test("the proxy's log reports the lost commit of a client, whether or not a poll has seen it", async () => {
+  const cluster = await startCluster({ replicas: 1 })
+  onTestFinished(() => cluster.close())
+  await cluster.query('primary', 'CREATE TABLE orders (id int)')
+  await cluster.caughtUp()
+  const proxy = await proxyOf({ nodes: cluster.urls, idleAfterMs: 600_000 })
+  const losses = listen('tidemark:failover-loss')
+  const write = async () => (await clientOf(proxy.url)).query(WRITE)
+
+  await cluster.pauseReceiver('replica-1')
+  await write()
+  await cluster.kill('primary')
+  await cluster.promote('replica-1')
+
+  await until(() => write().then(Boolean, () => false), 'the new primary takes writes')
+  await until(() => losses.length > 0, 'the failover is reported')
+  expect(proxy.log.filter(line => line.includes('Keep the disk of the old primary'))).toHaveLength(1)
+})
