@@ -34,7 +34,9 @@ export class BadDay implements AsyncDisposable {
 
     const [primary, replica] = [servers.url('primary'), servers.url(PAUSED_REPLICA)]
     const target = { engine: servers.engine, primary, replica, size: POOL_SIZE }
-    const common = { primary, replicas: replica, secret: SECRET, logger: QUIET, pollTimeoutMs: PATIENCE_MS }
+    // A read whose names have not been looked up yet would queue as a write does.
+    const patient = { waitForCatalog: true, pollTimeoutMs: PATIENCE_MS }
+    const common = { primary, replicas: replica, secret: SECRET, logger: QUIET, ...patient }
     return new BadDay(servers, id, options && (await openDatabase(target, { ...common, ...options })))
   }
 
@@ -67,7 +69,7 @@ export class BadDay implements AsyncDisposable {
 
     await this.#whilePoolIsFull(async () => {
       const reads = Array.from({ length: BURST }, () => this.#pool.query(this.#read))
-      await this.#untilQueued(MAX_BEGUN)
+      await this.#untilQueued(WRITES - POOL_SIZE + BURST)
       notBegun = executor.backlogCount
       return reads
     })
@@ -110,7 +112,8 @@ export class BadDay implements AsyncDisposable {
   /** A plain pool queues a request within its call. */
   async #untilQueued(count: number): Promise<void> {
     if (this.#db === undefined) return
-    const { nodes } = partsOf(this.#db).core
-    await until(() => nodes.some(({ waitingCount }) => waitingCount >= count), `${count} requests are in the pool's queue`)
+    const { nodes, executor } = partsOf(this.#db).core
+    const isQueued = () => nodes.some(({ waitingCount }) => waitingCount + executor.backlogCount >= count)
+    await until(isQueued, `${count} requests wait for the pool`)
   }
 }
