@@ -103,7 +103,7 @@ describeFlavor('mariadb', 'a replica that was seeded from a dump after a failove
     expect([await scalar(author, READ), author.lastOutcome?.node]).toEqual([await onPrimary(READ), PRIMARY])
   })
 
-  test('it serves the read pool if its log begins with the loading of the dump, in several files', async () => {
+  test('with the loading of the dump in several log files, it serves the read pool, and all after the advice of status', async () => {
     const load = Array<string>(20).fill('CREATE OR REPLACE TABLE loaded (v int)')
     await runAll(cluster, PRIMARY, ...Array<string>(2 * load.length).fill(WRITE))
     await seed(...load, 'FLUSH BINARY LOGS', ...load)
@@ -117,6 +117,12 @@ describeFlavor('mariadb', 'a replica that was seeded from a dump after a failove
     await author.query(WRITE)
     const read = () => author.run(() => db.replica.pool.promise().query(READ))
     await until(() => read().then(() => author.lastOutcome?.node === REPLICA), 'the replica serves')
+
+    await followAdvice('only loaded a dump of the primary')
+    await author.query(WRITE)
+    expect(await untilServedBy(author, REPLICA, READ)).toEqual([await onPrimary(READ)])
+    await expectAuthorOnReplica({ guarantee: 'latest' })
+    expect((await statusOf(cluster, [PRIMARY, REPLICA])).findings).toEqual([])
   })
 
   test('it counts as behind for a user who may not read its log, unless the monitor may', async () => {

@@ -56,9 +56,9 @@ export function errantOrigins(replica: Executed, primary: Executed): string[] {
 export function errantAdvice(origin: string, first = 1n): string {
   const isOfMariadb = /^\d+-\d+$/.test(origin)
   const clear = isOfMariadb
-    ? 'if nothing needs its binary logs, run on it: STOP REPLICA; RESET MASTER; START REPLICA'
+    ? 'check that nothing needs its binary logs, and run on it: STOP REPLICA; RESET MASTER; START REPLICA'
     : `for each of their numbers, run on the primary: SET gtid_next = '${origin}:${first}'; BEGIN; COMMIT; SET gtid_next = 'AUTOMATIC'`
-  return `if they changed any rows, rebuild the replica. Otherwise, ${clear}`
+  return `rebuild the replica if its rows differ. They do not differ if the transactions changed no rows, or only loaded a dump of the primary. In that case, ${clear}`
 }
 
 function errantDifference(origin: string): Difference {
