@@ -9,6 +9,11 @@ const same = (name: string) => ['test/postgres/statements/same-as-primary.long.t
 const otherVersion = (way: string) => same(`a replica with another version of a function leaves the read to the primary ${way}`)
 const now = (name: string) => same(`now() in a read-only transaction ${name}`)
 const CURSOR = now('is not later than its reads, and such a transaction runs on the primary from then on')
+const TIME_VALUE = same("a parameter 'now' needs a replica with the primary's clock")
+const FIRST_LIST = [
+  'test/mysql/differing-replica.long.test.ts',
+  'a replica that differs, on MariaDB until the first list of views has arrived, the primary serves what may be a view',
+] as const
 const VIEWS = [
   'test/mysql/catalog-sameness.long.test.ts',
   'what a view depends on, on MariaDB a view of locks is read from the primary, also behind another view or a function',
@@ -36,6 +41,15 @@ export const DEPENDENCY_MUTANTS: readonly SourceMutant[] = [
     ],
     ['cursor-time-comes-after-reads', ' && !onlyAsksTime(classified)', '', CURSOR],
     ['first-read-is-forgotten', 'firstReadsBeforeTime.add(this.#firstRead)', '', CURSOR],
+  ]),
+  ...mutantsOf('src/engines/sql/send/statements.ts', [
+    ['time-value-ignores-clock', ' || this.hasTimeValue(statement)', '', TIME_VALUE],
+  ]),
+  ...mutantsOf('src/proxy/client/route/replica-read.ts', [
+    ['proxy-time-value-ignores-clock', ' || bindsTimeValue(step)', '', TIME_VALUE],
+  ]),
+  ...mutantsOf('src/engines/mysql/send/view-reads.ts', [
+    ['unlisted-view-is-a-table', 'classified.standby && this.#awaitsFirstList', 'false', FIRST_LIST],
   ]),
   ...mutantsOf('src/engines/mysql/statement/definitions.ts', [
     ['view-hides-nested-code', 'reached.add(used)', 'void used', VIEWS],

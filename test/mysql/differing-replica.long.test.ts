@@ -1,10 +1,12 @@
 /** A replica that has every GTID, but could answer differently from the primary. Each difference ends with its cause. */
+import type { Socket } from 'node:net'
 import mysql from 'mysql2/promise'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import type { Tidemark, TidemarkConfig } from '../../src/engines/mysql/index.js'
 import { type Cluster, startMysqlCluster } from '../../src/testing/index.js'
-import { until } from '../support/database.js'
+import { portOf, until, withPort } from '../support/database.js'
 import { describeEachFlavor, MYSQL_START_MS } from '../support/mysql-flavors.js'
+import { tcpProxy } from '../support/tcp-proxy.js'
 import { nodeOf, open, runAll, scalar, untilServedBy } from './open-database.js'
 import { statusOf } from './status-of.js'
 
@@ -14,6 +16,7 @@ const SCHEMA = [
   "INSERT INTO here VALUES ('replica', '2026-03-01 20:00')",
   "CREATE VIEW in_tokyo AS SELECT HOUR(CONVERT_TZ(at, '+00:00', 'Asia/Tokyo')) AS hour FROM here",
   'CREATE TABLE prices (cents int)',
+  "CREATE VIEW free AS SELECT node FROM here WHERE IS_FREE_LOCK('job')",
 ]
 const WHERE = 'SELECT node FROM here'
 const LOAD_TOKYO = [
@@ -57,6 +60,23 @@ describeEachFlavor('a replica that differs', flavor => {
 
     expect(await nodeBehind(db.pool, search)).toBe('primary')
     expect(log).toEqual([expect.stringMatching(/MATCH.*tidemark: replica/)])
+  })
+
+  test('until the first list of views has arrived, the primary serves what may be a view', async () => {
+    const relay = await tcpProxy(portOf(cluster.url('primary')))
+    onTestFinished(() => relay.close())
+    const held: Socket[] = []
+    relay.onRequest = (chunk, upstream) => {
+      if (chunk.includes('information_schema.TABLES')) held.push(upstream.pause())
+    }
+    const { db } = await opened({ primary: withPort(cluster.url('primary'), relay.port) })
+
+    await untilOn('replica', db.replica.pool)
+    for (let count = 0; count < 5; count++) expect(await nodeBehind(db.eventual.pool, 'SELECT node FROM free')).toBe('primary')
+
+    relay.onRequest = undefined
+    for (const socket of held) socket.resume()
+    await untilOn('replica', db.pool)
   })
 
   test('a replica converts a time from the session’s zone', async () => {

@@ -26,22 +26,23 @@ export class Fields {
   }
 
   text(length = this.left): string {
-    return this.#bytes.toString('latin1', this.#skip(length), this.#at)
+    return this.#bytes.toString('latin1', this.skip(length), this.#at)
   }
 
   char(): string {
-    return String.fromCharCode(this.#bytes[this.#skip(1)]!)
+    return String.fromCharCode(this.#bytes[this.skip(1)]!)
   }
 
   int16(): number {
-    return this.#bytes.readUInt16BE(this.#skip(2))
+    return this.#bytes.readUInt16BE(this.skip(2))
   }
 
   int32(): number {
-    return this.#bytes.readInt32BE(this.#skip(4))
+    return this.#bytes.readInt32BE(this.skip(4))
   }
 
-  #skip(length: number): number {
+  /** Returns where the skipped bytes begin. */
+  skip(length: number): number {
     if (length < 0 || length > this.left) throw new ProtocolError('insufficient data left in message')
     this.#at += length
     return this.#at - length
@@ -60,6 +61,23 @@ export function readParse(message: Buffer): { name: string; text: string } {
 export function readBind(message: Buffer): { portal: string; statement: string } {
   const fields = new Fields(message)
   return { portal: fields.string(), statement: fields.string() }
+}
+
+/** The first `length` bytes of each value that is not NULL. */
+export function readBindValues(message: Buffer, length: number): string[] {
+  const fields = new Fields(message)
+  fields.string()
+  fields.string()
+  fields.skip(2 * fields.int16())
+
+  const values: string[] = []
+  for (let count = fields.int16(); count > 0; count--) {
+    const size = fields.int32()
+    if (size === -1) continue
+    values.push(fields.text(Math.min(size, length)))
+    fields.skip(Math.max(0, size - length))
+  }
+  return values
 }
 
 /** What Describe or Close means: a statement or a portal. */

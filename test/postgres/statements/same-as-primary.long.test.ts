@@ -4,7 +4,8 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vit
 import type { Tidemark } from '../../../src/engines/postgres/index.js'
 import { type Cluster, startCluster } from '../../../src/testing/index.js'
 import { clientOf, proxyOf, servedBy } from '../../proxy/fixtures.js'
-import { NEVER_STUCK, openWaiting, until } from '../../support/database.js'
+import { NEVER_STUCK, openWaiting, portOf, until } from '../../support/database.js'
+import { faketimeMissing, restartWithClock } from '../../support/fake-clock.js'
 import { whilePaused } from '../../support/replicas.js'
 
 let cluster: Cluster
@@ -112,6 +113,9 @@ describe('now() in a read-only transaction', () => {
       'the transaction has begun on the replica',
     )
 
+    // A replica that still lacks the write would leave any transaction to the primary.
+    const other = (client: pg.PoolClient) => rowOf(client, `${CHANGES} where at is not null`)
+    await until(async () => (await reading(db.pool, other)).on_replica, 'the replica serves other transactions')
     expect(await reading(db.pool, sync)).toMatchObject({ on_replica: false })
   })
 
@@ -119,4 +123,24 @@ describe('now() in a read-only transaction', () => {
     const text = 'select pg_is_in_recovery() as on_replica, now(), count(*) from changes'
     await until(async () => (await reading(db.replica.pool, client => rowOf(client, text))).on_replica, 'the replica serves')
   })
+})
+
+test.skipIf(faketimeMissing)("a parameter 'now' needs a replica with the primary's clock", async () => {
+  const READ = 'select inet_server_port() as port, $1::int, $2::text, $3::timestamptz from changes limit 1'
+  await cluster.query('primary', 'insert into changes default values')
+  using _clock = await restartWithClock(cluster, 'replica-1', -600)
+  await using own = await openWaiting(cluster, { guarantee: 'latest' })
+  const client = await clientOf((await proxyOf({ nodes: cluster.urls })).url)
+
+  const replicaPort = portOf(cluster.url('replica-1'))
+  const ways = [
+    (values: unknown[]) => own.pool.query(READ, values),
+    (values: unknown[]) => own.pool.query({ text: READ, values }),
+    (values: unknown[]) => client.query(READ, values),
+  ]
+  for (const send of ways) {
+    const isOnReplica = async (time: string) => (await send([null, 'long'.repeat(20), time])).rows[0].port === replicaPort
+    await until(() => isOnReplica('2026-03-01'), 'the replica serves a fixed time')
+    for (const time of ['now', ' Today']) expect(await isOnReplica(time), time).toBe(false)
+  }
 })

@@ -79,6 +79,10 @@ export class UnreplicatedTables {
     return this.#isAllUnlogged || this.#listedReasons < this.#reasons || isLate
   }
 
+  get hasListed(): boolean {
+    return this.#hasListed
+  }
+
   get isDue(): boolean {
     return this.#context.clock.now() >= this.#dueAt
   }

@@ -10,12 +10,15 @@ import { type Dependence, INDEPENDENT, joined, unknownCode } from '../statement/
 import type { Classified, Statement } from '../statement/index.js'
 
 const NOT_READ = unknownCode('it reads a view whose definition has not been read yet')
+const NOT_LISTED = 'it may read a view, and the primary has not listed its views yet'
 const NO_VIEWS: readonly string[] = []
 
 export interface ViewReadsContext extends Pick<CodeWatchContext, 'isPrimaryWell'>, Pick<ViewDefinitionsContext, 'onServer'> {
   readonly clock: Clock
   readonly log: OperatorLog
   readonly code: CodeWatch
+  /** Whether any list has filled `code.views`. */
+  hasListedViews(): boolean
 }
 
 export class ViewReads {
@@ -46,6 +49,9 @@ export class ViewReads {
   }
 
   classify(classified: Classified, options: StatementOptions | undefined): Classified {
+    if (classified.standby && this.#awaitsFirstList && !asksForReplica(classified, options ?? {}))
+      return { ...classified, standby: false, reason: NOT_LISTED, isPending: true }
+
     const dependence = classified.standby ? this.dependenceOf(classified.statement) : INDEPENDENT
     if (dependence === INDEPENDENT) return classified
 
@@ -67,6 +73,11 @@ export class ViewReads {
   /** This process has changed the schema. */
   invalidate(): void {
     this.#definitions.invalidate()
+  }
+
+  /** While the primary is down, no list can come, and only a replica can serve. */
+  get #awaitsFirstList(): boolean {
+    return !this.#context.hasListedViews() && this.#context.isPrimaryWell()
   }
 
   #refresh(statement: Statement): Promise<unknown> | undefined {

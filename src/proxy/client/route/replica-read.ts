@@ -28,6 +28,7 @@ import type { Client } from '../state/client.js'
 import { OtherSettingsError } from '../state/replica-settings.js'
 import type { Request } from '../state/request-reader.js'
 import type { Needs } from '../state/servers.js'
+import { bindsTimeValue } from './binds-time-value.js'
 import { POSSIBLY_LOST } from './lost-writes.js'
 import { because, tablesOf } from './obstacle.js'
 import { onlyPrepares } from './preparation.js'
@@ -115,7 +116,7 @@ export class ReplicaRead {
       if (step.shape === undefined) continue
       const classified = this.client.state.classify(step.shape.text)
       const { statement, versionCheck } = classified
-      usesClock ||= classified.usesClock === true
+      usesClock ||= classified.usesClock === true || bindsTimeValue(step)
       if (statement.hint === 'replica') on = 'replica'
       if (versionCheck === undefined || !startsStatement(step)) continue
       this.versionChecks ??= []

@@ -72,5 +72,10 @@ export function useOfFunction(name: string): SessionUse {
 /** As a date or a time, such a string depends on the start of the transaction. */
 export const TIME_LITERAL = /^\W*(?:now|today|tomorrow|yesterday)\b/i
 
+/** Whether a parameter's value is such a string, or a list with one. */
+export function isTimeValue(value: unknown): boolean {
+  return typeof value === 'string' ? TIME_LITERAL.test(value) : Array.isArray(value) && value.some(isTimeValue)
+}
+
 /** What a string constant depends on, if the server converts it to a date or a time. */
 export const useOfString = (value: string): SessionUse => (TIME_LITERAL.test(value) ? USES_START_TIME : NO_USE)
