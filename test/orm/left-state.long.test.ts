@@ -9,6 +9,7 @@ import { describe, expect, onTestFinished, test } from 'vitest'
 import { SCRIPT_SCHEMA } from '../../proof/parity/scripts.js'
 import { query } from '../../src/orm/attach/attachment.js'
 import { inCheckout, openOn, type Row, startRequests } from '../support/scripts.js'
+import { until } from '../support/until.js'
 import { describeEachEngine, newId, type Servers, WHERE } from './servers.js'
 
 const REFUSAL = { code: 'TIDEMARK_CONFIGURATION', message: expect.stringContaining('has been reset since') }
@@ -30,6 +31,14 @@ const SQL = {
     unlock: 'SELECT pg_advisory_unlock(7) AS value',
     locks: "SELECT count(*)::int AS value FROM pg_locks WHERE locktype = 'advisory'",
     zone: "SELECT to_char(to_timestamp(43200), 'HH24') AS value",
+    setZone: "SET TIME ZONE 'Etc/GMT-5'",
+    resetZone: 'RESET timezone',
+    tenantTrigger: [
+      'CREATE TABLE visits (id int)',
+      `CREATE FUNCTION note_tenant() RETURNS trigger LANGUAGE plpgsql
+         AS $$ BEGIN PERFORM set_config('app.tenant', 'a', false); RETURN NEW; END $$`,
+      'CREATE TRIGGER note_tenant BEFORE INSERT ON visits FOR EACH ROW EXECUTE FUNCTION note_tenant()',
+    ],
     readOnly: 'BEGIN READ ONLY',
   },
   mysql: {
@@ -42,6 +51,12 @@ const SQL = {
     unlock: "SELECT RELEASE_LOCK('job') AS value",
     locks: "SELECT 1 - IS_FREE_LOCK('job') AS value",
     zone: "SELECT from_unixtime(43200, '%H') AS value",
+    setZone: "SET time_zone = '+05:00'",
+    resetZone: 'SET time_zone = DEFAULT',
+    tenantTrigger: [
+      'CREATE TABLE visits (id int)',
+      "CREATE TRIGGER note_tenant BEFORE INSERT ON visits FOR EACH ROW SET @tenant = 'a'",
+    ],
     readOnly: 'START TRANSACTION READ ONLY',
   },
 }
@@ -140,6 +155,29 @@ function testOtherWork(servers: Servers): void {
     expect([await send(texts.tenant), await locks()]).toEqual([null, 1])
     await expect(send(texts.lock)).rejects.toMatchObject(REFUSAL)
     expect([Number(await send(texts.unlock)), await locks()]).toEqual([1, 0])
+  })
+
+  test("a trigger's tenant does not reach the next job, while a setting or a lock continues", async () => {
+    for (const text of texts.tenantTrigger) await servers.cluster.query('primary', text)
+    const { send } = open(servers)
+    const visit = 'INSERT INTO visits VALUES (1)'
+    expect(await send(visit, texts.tenant)).toBe('a')
+
+    await send(texts.setZone)
+    await send(visit)
+    expect([await send(texts.tenant), await send(texts.zone)]).toEqual([null, '17'])
+    await send(texts.resetZone)
+
+    // Until Tidemark has read the catalog, it cannot tell this table from others.
+    await until(async () => {
+      await send(texts.lock)
+      await send(visit)
+      const tenant = await send(texts.tenant)
+      expect(await locks()).toBe(1)
+      await send(texts.unlock)
+      return tenant === null
+    }, 'the lock stays on a connection of its own')
+    await expect.poll(locks).toBe(0)
   })
 
   test("other state ends with a job's tenant, and the next statement is refused", async () => {

@@ -13,6 +13,7 @@ import {
   TRANSACTION,
 } from '../../sql/state/names.js'
 import type { Routine, StateSyntax } from '../../sql/state/state-reader.js'
+import type { CodeWatch } from '../connections/code-watch.js'
 import type { MysqlTypes } from '../mysql-types.js'
 import type { RunQuery } from '../server/internal-queries.js'
 
@@ -40,6 +41,7 @@ const COMMANDS: readonly (readonly [RegExp, Changes])[] = [
 /** `onPrimary` lends a connection of Tidemark's own. On the caller's, the lookup would change `ROW_COUNT()` and the warnings. */
 export function stateSyntax(
   onPrimary: (work: (query: RunQuery) => Promise<Routine[]>) => Promise<Routine[]> | undefined,
+  code: Pick<CodeWatch, 'reachesCode' | 'namesCode'>,
 ): StateSyntax<MysqlTypes> {
   return {
     isTransactional: false,
@@ -50,6 +52,10 @@ export function stateSyntax(
     callsRoutine(text, { statement }, isAnywhere) {
       if (!statement.callsCode || statement.changesCatalog || statement.leavesState) return false
       return isAnywhere || statement.kind === 'read' || /^\s*(?:call|do)\b/i.test(text)
+    },
+    reachesHiddenState({ statement }) {
+      if (code.reachesCode(statement) === false) return 'none'
+      return code.namesCode(statement) ? 'known' : 'possible'
     },
     routinesNamed: async names => (await onPrimary(query => routinesNamed(names, query))) ?? [],
   }

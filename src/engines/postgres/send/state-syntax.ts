@@ -1,6 +1,6 @@
 /** How PostgreSQL spells the statements that make and end connection state: see `sql/state/state-reader.ts`. */
 import { type Changes, ending, inSequence, LOCK, making, NO_CHANGES, namedMatches } from '../../sql/state/names.js'
-import type { Routine, StateSyntax } from '../../sql/state/state-reader.js'
+import type { HiddenState, Routine, StateSyntax } from '../../sql/state/state-reader.js'
 import { OWN_TYPES, send } from '../driver/driver.js'
 import type { PostgresTypes } from '../postgres-types.js'
 import type { Classified } from '../statement/classified.js'
@@ -67,6 +67,11 @@ export const STATE_SYNTAX: StateSyntax<PostgresTypes> = {
 
     // Until the catalog has answered, any read with a function might leave state.
     return isAnywhere || (statement.kind === 'read' && (statement.relations.length === 0 || !isPending))
+  },
+
+  reachesHiddenState({ statement, leaves, isPending }: Classified): HiddenState {
+    if (leaves === 'nothing' || !statement.hasNames || statement.relations.length + statement.targets.length === 0) return 'none'
+    return isPending ? 'possible' : 'known'
   },
 
   /** On the caller's own connection, because another one may have to wait for it. */

@@ -7,19 +7,31 @@
  *   checkouts are known to set a tenant in this way and then use it, the state is dropped. Otherwise it counts as lost.
  * - A reset removes everything. So if a tenant must go, the state that the checkout has continued is lost too. Only a lock can stay,
  *   on a connection that runs nothing but unlocks from then on.
+ * - A trigger or a view may set a tenant, too. Most do not, so continued settings are then made again after the reset.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { ConfigurationError } from '../../../core/support/errors.js'
 import type { SqlTypes } from '../statement/sql-types.js'
 import { asOfNow, type Caller } from './callers.js'
 import type { Left, LeftConnection, Loss, Repeated } from './left-states.js'
-import { COLLATION, endsWithTransaction, hasHistory, includes, isOfTenant, LOCK, NEXT_TRANSACTION, TRANSACTION } from './names.js'
-import { lockCountOf, type StateChange, type StateHost, stateChangeOf } from './state-change.js'
+import {
+  COLLATION,
+  endsWithTransaction,
+  hasHistory,
+  includes,
+  isOfTenant,
+  isRepeatable,
+  LOCK,
+  NEXT_TRANSACTION,
+  TRANSACTION,
+} from './names.js'
+import { hiddenStateOf, lockCountOf, type StateChange, type StateHost, stateChangeOf } from './state-change.js'
+import type { HiddenState } from './state-reader.js'
 
 /** Nothing else would end {@link COLLATION}, and a worker that begins with a migration would never read from a replica. */
 const COLLATION_MS = 10_000
 const MAX_REPEATED = 100
-const NO_LOCKS: readonly Repeated[] = []
+const NO_STATEMENTS: readonly Repeated[] = []
 const LOST =
   'an earlier statement has left a role, a setting, a lock or a transaction on a connection that was released and has been reset since, ' +
   'so this statement would run without it. Send statements that belong together on one checked-out connection'
@@ -44,7 +56,9 @@ export class CheckoutState<T extends SqlTypes> {
   #names: Map<string, number> | undefined
   #own: Set<string> | undefined
   #repeated: readonly Repeated[] | undefined
-  #locks: readonly Repeated[] = NO_LOCKS
+  #locks: readonly Repeated[] = NO_STATEMENTS
+  #settings: readonly Repeated[] | undefined = NO_STATEMENTS
+  #hidden: HiddenState = 'none'
   #isUsed = false
 
   /** Like a plain pool, this chooses the connection at the checkout, so a client that is out already gets no later state. */
@@ -58,7 +72,8 @@ export class CheckoutState<T extends SqlTypes> {
     this.#loss = statements.left.lossOf(caller)
     this.#names = this.#earlier && new Map(this.#earlier.names)
     this.#repeated = this.#earlier?.repeated
-    this.#locks = this.#earlier?.locks ?? NO_LOCKS
+    this.#locks = this.#earlier?.locks ?? NO_STATEMENTS
+    if (this.#earlier !== undefined) this.#settings = this.#earlier.settings
   }
 
   /** Whether nothing that the checkout does can stay with its caller any more. */
@@ -90,6 +105,9 @@ export class CheckoutState<T extends SqlTypes> {
     const mayComeBack = inTransaction && found.ends.length > 0 && this.#statements.stateReader.syntax.isTransactional
     const change = mayComeBack ? { ...found, ends: found.ends.filter(end => includes(end, LOCK)) } : found
     if (this.#loss !== undefined) this.#refuseIfLost(this.#loss, change)
+
+    if (isContinued && this.#caller?.continues === 'except-tenant') this.#noteHidden(text)
+    if (inTransaction && found.makes.concat(found.ends).some(isRepeatable)) this.#settings = undefined
 
     // A lookup is not worth a query in each transaction that begins with a call.
     const mayBeOnly = change.isOnly || (change.unknown.length > 0 && (isContinued || !inTransaction))
@@ -149,6 +167,12 @@ export class CheckoutState<T extends SqlTypes> {
     if (names.size === 0) return undefined
     if (this.#mustReset(caller, own, connection)) return this.#afterReset(caller, names, own, connection)
 
+    if (earlier !== undefined && this.#hidden !== 'none' && onPrimary?.inTransaction === false) {
+      const settings = names.keys().every(isRepeatable) ? this.#settings : undefined
+      if (settings !== undefined) return { ...earlier, names, connection: undefined, repeated: settings, settings, wasUsed: true }
+      if (this.#hidden === 'known') return this.#afterReset(caller, names, own, connection)
+    }
+
     const now = this.#statements.executor.clock.now()
     const madeAt = earlier === undefined || own.length > 0 ? now : earlier.madeAt
     if (names.size === 1 && names.has(COLLATION) && now - madeAt > COLLATION_MS) return undefined
@@ -156,7 +180,20 @@ export class CheckoutState<T extends SqlTypes> {
     const repeated = onPrimary ? unsent.map(text => ({ text, values: undefined })) : (this.#repeated ?? [])
     const isFor = own.some(isOfTenant) ? 'session' : (earlier?.isFor ?? 'all')
     const wasUsed = this.#isUsed || earlier?.wasUsed === true
-    return { names, connection: onPrimary, repeated, locks: this.#locks, madeAt, wasUsed, isFor }
+    return { names, connection: onPrimary, repeated, settings: this.#settings, locks: this.#locks, madeAt, wasUsed, isFor }
+  }
+
+  #noteHidden(text: string | undefined): void {
+    const hidden = this.#hidden === 'known' ? 'known' : hiddenStateOf(this.#statements, text)
+    if (hidden !== 'none') this.#hidden = hidden
+  }
+
+  #noteSettings(sent: Repeated, { makes, ends, isOnly, writes }: StateChange): void {
+    const names = [...makes, ...ends]
+    if (this.#settings === undefined || !names.some(isRepeatable)) return
+
+    const canRepeat = isOnly && !writes && names.every(isRepeatable) && this.#settings.length < MAX_REPEATED
+    this.#settings = canRepeat ? [...this.#settings, sent] : undefined
   }
 
   #noteOwn(makes: readonly string[]): void {
@@ -200,6 +237,7 @@ export class CheckoutState<T extends SqlTypes> {
     this.#noteOwn(makes)
     if (locks > 0) names.set(LOCK, locks)
     else names.delete(LOCK)
+    this.#noteSettings(sent, change)
     if (taken > 0) this.#locks = [...this.#locks, sent].slice(-MAX_REPEATED)
 
     if (change.isOnly) this.#repeated = [...(this.#repeated ?? []), sent].slice(-MAX_REPEATED)

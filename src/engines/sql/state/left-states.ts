@@ -50,6 +50,8 @@ export interface Left {
   readonly connection: LeftConnection | undefined
   /** The statements that make the part of the state which is not on that connection. */
   readonly repeated: readonly Repeated[]
+  /** The statements that have made its settings. `undefined`: they cannot be repeated. */
+  readonly settings: readonly Repeated[] | undefined
   /** The statements that have taken its locks. */
   readonly locks: readonly Repeated[]
   /** When the last of the state was made. */

@@ -16,6 +16,9 @@ export const endsWithTransaction = (name: string): boolean => name === TRANSACTI
 /** State that is not the same when it is made again, because work may have been done with it. */
 export const hasHistory = (name: string): boolean => /^(?:transaction|lock|temporary):/.test(name)
 
+/** State that the same statements make again on any connection. */
+export const isRepeatable = (name: string): boolean => /^(?:setting|check|collation):/.test(name)
+
 /** State that a script makes for its own next statements. Nobody means it for all connections, as they may a time zone. */
 export const isForScript = (name: string): boolean => /^(?:check|temporary|collation):/.test(name)
 

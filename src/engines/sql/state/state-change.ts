@@ -5,7 +5,7 @@ import { runsAnywhere, type SqlStatement } from '../statement/classified.js'
 import type { SqlTypes } from '../statement/sql-types.js'
 import type { LeftStates } from './left-states.js'
 import { type Changes, endsWithTransaction, LOCK, making, NO_CHANGES, TRANSACTION } from './names.js'
-import type { CallChanges, StateReader } from './state-reader.js'
+import type { CallChanges, HiddenState, StateReader } from './state-reader.js'
 
 export type StateFacts = Pick<SqlStatement, 'transactionAfter' | 'onlyLeavesState'>
 
@@ -64,6 +64,14 @@ export function mayLeaveState<T extends SqlTypes>(
 
   const { isOnly, makes, unknown } = stateChangeOf(statements, text, undefined, false, classified)
   return unknown.length > 0 || (isOnly && !makes.every(endsWithTransaction))
+}
+
+/** Whether the statement may leave state through a trigger or a view. */
+export function hiddenStateOf<T extends SqlTypes>(statements: StateHost<T>, text: string | undefined): HiddenState {
+  const classified = statements.classify(text)
+  const { kind, changesCatalog } = classified.statement
+  const usesRows = (kind === 'read' || kind === 'write') && !changesCatalog
+  return usesRows ? statements.stateReader.syntax.reachesHiddenState(classified) : 'none'
 }
 
 function changesOf<T extends SqlTypes>(

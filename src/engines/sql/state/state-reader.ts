@@ -21,6 +21,9 @@ export interface Routine {
   readonly body: string | null
 }
 
+/** `possible`: the catalog has not told yet, or does not show all code to this user. */
+export type HiddenState = 'known' | 'possible' | 'none'
+
 /** What differs between the engines. */
 export interface StateSyntax<T extends SqlTypes> {
   /** Whether a rollback restores settings and temporary tables. */
@@ -33,6 +36,8 @@ export interface StateSyntax<T extends SqlTypes> {
   variablesIn?(statement: string): readonly string[]
   /** Whether the text may call a routine that leaves state. `isAnywhere`: also in a statement that has another purpose. */
   callsRoutine(text: string, classified: T['classified'], isAnywhere: boolean): boolean
+  /** Whether a read or a write reaches code that its text does not name, such as a trigger, and that may leave state. */
+  reachesHiddenState(classified: T['classified']): HiddenState
   /** The routines with these names, in every schema. `lease` has just called them. */
   routinesNamed(names: readonly string[], lease: T['lease']): Promise<readonly Routine[]>
   /** The settings that only a parser can name, such as those whose name is a parameter. `undefined`: the text was not parsed. */
