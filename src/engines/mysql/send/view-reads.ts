@@ -61,7 +61,11 @@ export class ViewReads {
 
     if (remedy !== undefined)
       this.#context.log.once('hidden-definition', `the primary serves a read, because ${obstacle}. ${remedy}`)
-    return { ...classified, usesClock, standby: false, reason: obstacle, isPending: obstacle === NOT_READ.obstacle }
+
+    const isPending = obstacle === NOT_READ.obstacle
+    // A client on the primary waits for no definition, so its reads of a view would otherwise count as pending for good.
+    if (isPending) void this.#refresh(classified.statement)
+    return { ...classified, usesClock, standby: false, reason: obstacle, isPending }
   }
 
   dependenceOf(statement: Statement): Dependence {
