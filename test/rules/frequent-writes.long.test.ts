@@ -223,8 +223,8 @@ describeRule('db.frequentWrites() lists the statements that give sessions a posi
       expect(warningsIn(warnings)).toHaveLength(1)
     })
 
-    test('is not warned of with latest, where it moves no reads', async () => {
-      const { cell, db, log: warnings } = await open('latest')
+    test('is not warned of with latest and no secret, where it moves no reads', async () => {
+      const { cell, db, log: warnings } = await open('latest', { secret: undefined })
       await cell.request(() => exemptInside(db, 'inside'))
 
       expect([listOf(db), warningsIn(warnings)]).toEqual([['inside 1'], []])
