@@ -405,7 +405,7 @@ describe('a write and a read', () => {
 describe('with less than the whole truth the same comparison finds stale reads (controls):', () => {
   /** A name without what is known of it is still a name. */
   const without = (withheld: (row: CatalogRow) => boolean) =>
-    rows.flatMap(row => (withheld(row) ? (row.kind.startsWith('scope-') ? [] : [{ ...row, uses: null }]) : [row]))
+    rows.flatMap(row => (withheld(row) ? (row.kind.startsWith('scope-') ? [] : [{ ...row, uses: null, obstacle: null }]) : [row]))
   const usesOf = (kind: CatalogRow['kind'], pattern: RegExp) => (row: CatalogRow) =>
     row.kind === kind && row.uses !== null && pattern.test(row.uses)
 
@@ -437,7 +437,7 @@ describe('with less than the whole truth the same comparison finds stale reads (
     ['indexes', usesOf('scope-target', /sneaky\(id\)$/), 'insert into indexed values (1)', 'select * from audit'],
     [
       'sequences',
-      row => row.kind === 'scope-relation',
+      row => row.kind === 'scope-relation' || row.name === 'posts_id_seq',
       "insert into posts (user_id, title) values (3, 'c')",
       'select last_value from posts_id_seq',
     ],
