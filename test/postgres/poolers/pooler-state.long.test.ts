@@ -196,7 +196,8 @@ describe.skipIf(pgBouncerMissing)('behind PgBouncer', () => {
 
       for (let round = 0; round < 4; round++) {
         await nameBothSessions(pooler.url, 'shop')
-        await answersTo(db.background.pool, [statement])
+        // Unused state would stay with its caller. Two reads keep the turn of the round robin.
+        await answersTo(db.background.pool, [statement, TRACKED, TRACKED])
         // The pool has one connection, so this waits for the restore.
         await db.background.pool.query(TRACKED)
         await nameBothSessions(pooler.url, 'other')
