@@ -6,7 +6,9 @@ export function refuseLoneState(runner: KnexRunner, attachment: Attachment): voi
   if (!isLoneText(runner)) return
 
   const { query } = runner
-  runner.query = statement => attachment.sendLone(statement.sql, () => query.call(runner, statement))
+  // V8 allocates a function that is assigned straight to a property in the old generation, where it would keep the values alive.
+  const watched: KnexRunner['query'] = statement => attachment.sendLone(statement.sql, () => query.call(runner, statement))
+  runner.query = watched
 }
 
 /** An application that replaces `releaseConnection` may keep the connection. */
