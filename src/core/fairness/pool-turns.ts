@@ -66,6 +66,11 @@ export class PoolTurns<L> {
     return this.#queue.waitingCount + (this.#pool.shares?.()?.waitingCount ?? 0)
   }
 
+  /** How many requests with a share have got their connection, and still have it. */
+  get heldCount(): number {
+    return this.#shareSlots.size
+  }
+
   /** Call this when a connection has become free. A caller's first request may still wait for a new one to open. */
   readonly onGivenBack = (lease?: L): void => {
     if (lease !== undefined && this.#shareSlots.size > 0) this.#leaveShare(lease)

@@ -20,7 +20,7 @@ import { inThisContext } from './callers-context.js'
 
 /** This share of a limit is left to the write pools, also those of other processes, which grow at the same time. */
 const RESERVED_SHARE = 0.25
-/** The time for a login, after which the server counts the new connection. Milliseconds. */
+/** About the time for a login, so that other processes see the new connection before the next one. Milliseconds. */
 const GROW_EVERY_MS = 50
 const RETRY_MS = 1_000
 /** A queue that has stood still for this long may be a deadlock. Only this process's write pool then keeps its reserve. */
@@ -38,6 +38,8 @@ export interface ReadPoolLimitContext {
   readPoolSize(): number
   /** The read pool's connections to the primary, busy or not. */
   openCount(): number
+  /** See `PoolTurns.heldCount`. */
+  heldCount(): number
   /** Asks the primary for the limits that apply to the write pool. */
   queryLimits(): Promise<readonly ConnectionLimit[]>
 }
@@ -103,10 +105,12 @@ export class ReadPoolLimit implements Shares {
 
   /** Without an answer the pool grows, because a failure of our own query must not hold the application's requests. */
   async #hasSpare(): Promise<boolean> {
-    const { clock, queryLimits, writePoolSize } = this.#context
+    const { clock, queryLimits, writePoolSize, heldCount } = this.#context
+    // The server counts a connection only after its login. One that finishes during the query counts twice, which is safe.
+    const loggingIn = this.#queue.taken - heldCount()
     const limits = await queryLimits().catch(() => [])
     const reservedShare = clock.now() - this.#advancedAt < STALL_MS ? RESERVED_SHARE : 0
-    return limits.every(({ max, used }) => max - used > Math.max(writePoolSize(), max * reservedShare))
+    return limits.every(({ max, used }) => max - used - loggingIn > Math.max(writePoolSize(), max * reservedShare))
   }
 }
 

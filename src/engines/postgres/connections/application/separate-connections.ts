@@ -56,7 +56,11 @@ export class SeparateConnections {
     const connections = new Connections({ ...spec, pool: undefined, clientConfig }, node, cluster, driver, clock, limit, identify)
 
     const timeoutMs = config.connectionTimeoutMillis || limit.timeoutMs
-    const sizes = { readPoolSize: () => this.pool.options.max, openCount: () => this.pool.totalCount }
+    const sizes = {
+      readPoolSize: () => this.pool.options.max,
+      openCount: () => this.pool.totalCount,
+      heldCount: () => this.turns.heldCount,
+    }
     const shares = isReadOnly ? new ReadPoolLimit({ ...context, ...sizes }) : undefined
     this.connections = connections
     this.turns = new PoolTurns<Lease>(clock, {
